@@ -48,7 +48,7 @@ class Trial:
             )
         try:
             trial = cls(**json.loads(VARIABLES.read_text()))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise Failed(f"{VARIABLES} is damaged. Delete it, and run: deploy/trial down") from None
         if (account := account_id(trial.aws)) != trial.account:
             raise Failed(

@@ -19,7 +19,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, replace
-from typing import Generic
 
 from agent.archive.search import (
     abandoned_revision,
@@ -29,8 +28,8 @@ from agent.archive.search import (
     reach_finder,
     valid_manifests,
 )
-from agent.archive.stages import D, Replay, Stages, TooFewRevisions
-from agent.interfaces import ChunkStore
+from agent.archive.stages import Replay, Stages, TooFewRevisions
+from agent.interfaces import ChunkStore, Database
 from agent.model.aws.archived_objects import restore_commands
 from agent.model.bucket.catalogue import is_archive_undone, leads_to, newest_first, start_of
 from agent.model.bucket.generation import GenerationRecord
@@ -59,7 +58,7 @@ def unwatched(_entries: int) -> AbstractContextManager[Callable[[int], None]]:
 
 
 @dataclass(frozen=True, slots=True)
-class Replayer(Generic[D]):
+class Replayer[D: Database]:
     """Chooses a snapshot and replays on it. Its methods pass on the `Unavailable` and `Refused` of their reads."""
 
     store: ChunkStore
@@ -423,7 +422,7 @@ def _needs_restore(snapshot: ListedSnapshot) -> Refused:
     return Refused(f"the replay needs {snapshot.name}, which S3 has archived: {todo}", UnknownReason.OURS)
 
 
-def _short_of(replay: Replay[D], last: ChunkHeader, newest_chunk: int) -> Replay[D]:
+def _short_of[D: Database](replay: Replay[D], last: ChunkHeader, newest_chunk: int) -> Replay[D]:
     """Return a replay that has reached its `wanted` chunk, with the reason why it lacks later ones if there are any."""
     if replay.wanted != last:
         why = f"no valid snapshot follows the gap before entry {last.series.first_index}"

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Generic, TypeVar
 
 from agent.archive.cursor import Cursor
 from agent.archive.revision_search import RevisionSearch
@@ -22,15 +21,13 @@ from agent.model.faults import NEEDS_REPAIR, Refused
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
 
-D = TypeVar("D", bound=Database)
-
 
 class TooFewRevisions(Refused):
     """A stage has ended below a revision that the cluster had at that entry."""
 
 
 @dataclass(frozen=True, slots=True)
-class Replay(Generic[D]):
+class Replay[D: Database]:
     """The result of a replay."""
 
     database: D
@@ -59,7 +56,7 @@ class Replay(Generic[D]):
         return replace(facts, is_on_start=self.base.start is not None, was_behind=was_behind)
 
 
-class Stages(Generic[D]):
+class Stages[D: Database]:
     """Applies a series' entries to one loaded snapshot, stage by stage. `start` is that snapshot without entries."""
 
     def __init__(self, store: ChunkStore, start: Replay[D], on_entries: Callable[[int], None] = lambda _: None) -> None:

@@ -357,7 +357,7 @@ def _wrong_clock(error: aws.ClientError) -> str:
     try:
         date = parsedate_to_datetime(error.response.get("ResponseMetadata", {}).get("HTTPHeaders", {}).get("date", ""))
         minutes = round((SystemClock().wall() - date).total_seconds() / 60)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return ""
     side = "ahead of" if minutes > 0 else "behind"
     return (

@@ -12,7 +12,7 @@ import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 from agent.aws.ec2_instances import weight_of
 from agent.aws.errors import ApiCall, NotSupported
@@ -23,8 +23,6 @@ from agent.model.aws.fleet import Group, Transition, why_uncounted
 from agent.model.aws.hazards import AwsSettings, GroupSettings, HealthyRange, Refresh, StatusCheck, own_tag
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.known import Unknown, UnknownReason
-
-T = TypeVar("T")
 
 NOT_PERMITTED = Unknown(
     UnknownReason.DENIED, "the instance role needs the statement SeeHazards (`etcd-asg-agent iam-policy` prints it)"
@@ -344,7 +342,7 @@ def _batches(instances: Sequence[str]) -> Iterator[list[str]]:
 # ---- failed reads ----------------------------------------------------------------------------------------------------
 
 
-def if_permitted(read: Callable[[], T], denied: Unknown = NOT_PERMITTED) -> T | Unknown:
+def if_permitted[T](read: Callable[[], T], denied: Unknown = NOT_PERMITTED) -> T | Unknown:
     """Return the result of a read that needs an optional IAM statement, or Unknown if it fails.
 
     If the role lacks that statement, every such read returns the same `denied`, so the operator is told only once.

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cache, partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from agent.aws.ec2_instances import tags_of
 from agent.aws.errors import ApiCall, NotFound
@@ -29,7 +29,6 @@ from agent.model.aws.prerequisites import GONE, GroupLaunch, Hook, Subnet, Tags,
 from agent.model.faults import Refused, try_read
 from agent.model.known import Unknown, UnknownReason, known_or
 
-T = TypeVar("T")
 Raw = Mapping[str, Any]
 """A part of AWS's response, as botocore returns it."""
 
@@ -280,7 +279,7 @@ def _only(listing: Iterable[Raw]) -> Raw | None:
         return None
 
 
-def _if_permitted(read: Callable[[], T]) -> T | Unknown:
+def _if_permitted[T](read: Callable[[], T]) -> T | Unknown:
     """Return the result of a read that needs the optional IAM statement SeeLaunches, or Unknown if it fails."""
     return if_permitted(read, NOT_PERMITTED)
 

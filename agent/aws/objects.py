@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from functools import lru_cache, partial
-from typing import Any, TypeVar
+from typing import Any
 
 from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported, translate_key_error
 from agent.aws.permissions import object_arn, permission_for
@@ -28,9 +28,6 @@ from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT, Limit
-
-Key = TypeVar("Key")
-T = TypeVar("T")
 
 PARALLEL_READS = 8
 """The most objects to read in parallel. A fleet rarely has more instances, so all reports are read at once."""
@@ -81,7 +78,7 @@ class Objects:
 
     # ---- writing -----------------------------------------------------------------------------------------------------
 
-    def put_once(self, key: str, text: str, parse: Callable[[str], T]) -> T | None:
+    def put_once[T](self, key: str, text: str, parse: Callable[[str], T]) -> T | None:
         """Create the object, unless it exists. Return None if S3 confirms the write.
 
         If the object exists, or the response was lost, return the stored document. That may be another writer's, or
@@ -103,7 +100,7 @@ class Objects:
 
         return None
 
-    def _read_back(self, key: str, parse: Callable[[str], T]) -> T | None:
+    def _read_back[T](self, key: str, parse: Callable[[str], T]) -> T | None:
         """Read the object after a write with an unclear outcome. Return None if it does not exist.
 
         A refused read raises Unavailable, because Refused would tell the writer that nothing was written.
@@ -133,7 +130,7 @@ class Objects:
             # `recover` reads its hold again after it has written its record. And two agents could both repeat a refused
             # boot of an instance.
             self.put(key, text, once=False)
-        except (AlreadyExists, NotFound):
+        except AlreadyExists, NotFound:
             # The condition has failed: the object has another ETag (AlreadyExists), or is gone (NotFound). The cause is
             # another writer, or this very write, which took effect and was then retried. The content tells which.
             return self._read_back(key, str) == text
@@ -165,12 +162,12 @@ class Objects:
 
     # ---- reading -----------------------------------------------------------------------------------------------------
 
-    def read(self, key: str, parse: Callable[[str], T]) -> T | None:
+    def read[T](self, key: str, parse: Callable[[str], T]) -> T | None:
         """Return the parsed object, or None if S3 confirms that it does not exist."""
         answer = self.get(key)
         return None if answer is None else self.parsed(key, answer["Body"], parse)
 
-    def in_parallel(self, read: Callable[[Key], T], keys: Sequence[Key]) -> list[T]:
+    def in_parallel[Key, T](self, read: Callable[[Key], T], keys: Sequence[Key]) -> list[T]:
         """Return the result of each read, in the order of the keys. Raise the error of the first that failed."""
         if len(keys) < 2:
             return [read(key) for key in keys]
@@ -192,7 +189,7 @@ class Objects:
         except NotFound:
             return None
 
-    def confirming_absence(self, key: str, read: Callable[[], T]) -> T:
+    def confirming_absence[T](self, key: str, read: Callable[[], T]) -> T:
         """Return the result of `read`, a request for the object `key`. Raise NotFound only if a listing lacks the key.
 
         After a 404, the key is looked up in a listing. If it is listed, the 404 was false, and the read is repeated.
@@ -251,7 +248,7 @@ class Objects:
             raise Unavailable(UnknownReason.FAILED, f"{self.root}{key} came without a request ID: is this S3?")
         return answer
 
-    def parsed(self, key: str, body: bytes, parse: Callable[[str], T]) -> T:
+    def parsed[T](self, key: str, body: bytes, parse: Callable[[str], T]) -> T:
         """Return the parsed body of this key's object. Raise Unavailable(MALFORMED) if it is invalid or too large."""
         try:
             DOCUMENT.check(len(body))

@@ -18,15 +18,12 @@ from collections.abc import Callable
 from datetime import timedelta
 from functools import partial
 from threading import Lock
-from typing import TypeVar
 
 from tenacity import RetryCallState, Retrying, retry_if_exception, stop_after_attempt
 
 from agent.aws.errors import AlreadyExists
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
-
-T = TypeVar("T")
 
 TRANSIENT = frozenset({UnknownReason.THROTTLED, UnknownReason.FAILED, UnknownReason.UNREACHABLE})
 """The failures that are retried. `TIMEOUT` is left out on purpose."""
@@ -81,7 +78,7 @@ class Retries:
         self._left = BUDGET
         self._lock = Lock()
 
-    def call(self, request: Callable[[], T], *, is_write: bool = False) -> T:
+    def call[T](self, request: Callable[[], T], *, is_write: bool = False) -> T:
         """Return the request's result, or raise the error of its last attempt.
 
         Refused tells a writer that nothing was written. But an earlier attempt without a reply may have taken effect,
@@ -149,7 +146,7 @@ class CommandRetries(Retries):
 
     _is_s3_silent = False
 
-    def call(self, request: Callable[[], T], *, is_write: bool = False) -> T:
+    def call[T](self, request: Callable[[], T], *, is_write: bool = False) -> T:
         attempts = 1 if is_write or self._is_s3_silent else SLOW_READ_ATTEMPTS
         retrying = Retrying(retry=retry_if_exception(_is_timeout), stop=stop_after_attempt(attempts), reraise=True)
         try:

@@ -19,7 +19,6 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from datetime import datetime
 from functools import partial
-from typing import TypeVar
 
 from agent.aws.errors import AlreadyExists, InArchive, OutOfRange
 from agent.aws.objects import Objects
@@ -31,10 +30,6 @@ from agent.model.faults import CallError, Refused
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.limits import CHUNK, KIB
-
-T = TypeVar("T", Chunk, ChunkHeader)
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 LOG = "log/"
 LAST_NUMBER = 999_999_999_999
@@ -100,7 +95,7 @@ class S3ChunkStore:
         fetch = partial(self._stored, generation, number, chunk_format.HEADER_BYTES, trust_404=trust_404)
         return self._read(generation, number, fetch, chunk_format.decode_header)
 
-    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived, None, None]:
+    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived]:
         """Yield these chunks in order, verified. The caller expects each to exist, so a missing one is Damaged."""
         # `_if_small` is the first stage of reading ahead, and `_chunk` the second: see `SMALL_READS`.
         with closing(_read_ahead(partial(self._if_small, generation), numbers, SMALL_READS)) as small:
@@ -130,7 +125,7 @@ class S3ChunkStore:
         answer = self._objects.get_from_s3(chunk_key(generation, number), CHUNK, first_bytes, trust_404=trust_404)
         return None if answer is None else bytes(answer["Body"])
 
-    def _read(
+    def _read[T: (Chunk, ChunkHeader)](
         self, generation: GenerationNumber, number: int, fetch: Callable[[], bytes | None], decode: Callable[[bytes], T]
     ) -> T | Damaged | Archived | None:
         """Return the decoded chunk or header.
@@ -199,7 +194,7 @@ class RememberingChunkStore(S3ChunkStore):
         return answer
 
 
-def _read_ahead(read: Callable[[Item], Result], items: Iterable[Item], most: int) -> Generator[Result, None, None]:
+def _read_ahead[Item, Result](read: Callable[[Item], Result], items: Iterable[Item], most: int) -> Generator[Result]:
     """Yield the result of `read` for each item, in order, with up to `most` reads running ahead."""
     with ThreadPoolExecutor(most, "chunks") as pool:
         pending: deque[Future[Result]] = deque()

@@ -41,7 +41,7 @@ class S3Replication:
         objects = self._objects
         try:
             answer = objects.aws.call(objects.bucket_request("GetBucketReplication"), Bucket=objects.bucket)
-        except (NotFound, NotSupported):  # the bucket has no replication rules, or the store has no replication
+        except NotFound, NotSupported:  # the bucket has no replication rules, or the store has no replication
             return ()
         rules = answer.get("ReplicationConfiguration", {}).get("Rules", ())
         arns = (rule.get("Destination", {}).get("Bucket", "") for rule in rules if applies(rule, objects.root))

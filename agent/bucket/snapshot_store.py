@@ -281,14 +281,14 @@ class SnapshotStore:
         answer = objects.aws.call(objects.request("HeadObject", key), **objects.address(key))
         return replace(inspection, kms_key=answer.get("SSEKMSKeyId", ""))
 
-    def _contents_of(self, manifest: Manifest, on_bytes: OnBytes) -> Generator[bytes, None, None]:
+    def _contents_of(self, manifest: Manifest, on_bytes: OnBytes) -> Generator[bytes]:
         """Return the decompressed pieces of this manifest's snapshot, which are verified while they are read."""
         if manifest.cluster != self._objects.cluster:
             raise Unusable(f"{manifest.name} belongs to cluster {manifest.cluster!r}")
         wanted = Uploaded(manifest.size_bytes, manifest.sha256, manifest.stored_bytes)
         return self._contents(manifest.name.data_key, wanted, on_bytes)
 
-    def _contents(self, key: str, wanted: Uploaded, on_bytes: OnBytes = lambda _: None) -> Generator[bytes, None, None]:
+    def _contents(self, key: str, wanted: Uploaded, on_bytes: OnBytes = lambda _: None) -> Generator[bytes]:
         """Yield the decompressed snapshot. Raise `Refused` unless it matches `wanted`."""
         what = f"s3://{self._objects.bucket}/{self._objects.root}{key}"
         try:

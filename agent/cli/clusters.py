@@ -154,7 +154,7 @@ def _allow_open_files() -> None:
 
 def _print_table(overviews: Iterator[Overview], name_width: int) -> None:
     def line(cells: Sequence[str]) -> str:
-        return "  ".join(map(str.ljust, cells, (name_width, *WIDTHS))).rstrip()
+        return "  ".join(map(str.ljust, cells, (name_width, *WIDTHS), strict=False)).rstrip()
 
     console.say(line(overview.COLUMNS))
     for cluster in overviews:

@@ -32,7 +32,7 @@ def _run(args: argparse.Namespace) -> NoReturn:
     gc.enable()
     try:
         code = run(args.config, partial(load_settings, args))
-    except (SettingsError, CallError):
+    except SettingsError, CallError:
         raise  # raised before the first round; `main` prints them
     except Exception:
         logging.getLogger(__name__).exception("unexpected exception")

@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import TypeVarTuple
 
 from agent.archive.shipper import Shipper
 from agent.daemon import disk_watch, history_keeper, shipping, stop_deadline
@@ -40,8 +39,6 @@ from agent.wiring.instance import InstanceWiring
 from agent.wiring.local_etcd import running_etcd_address
 from agent.wiring.prerequisites import read_prerequisites
 from agent.wiring.tls_files import client_tls_files
-
-Arguments = TypeVarTuple("Arguments")
 
 
 def start_local_threads(process: Process) -> None:
@@ -135,7 +132,7 @@ def shipping_the_log(shipper: Shipper | None, stop: threading.Event, on_exceptio
             log_unshipped(f"S3, etcd or the disk took more than {shipping.STOP_WITHIN_SECONDS:.0f} s")
 
 
-def _start(name: str, run: Callable[[*Arguments], None], *arguments: *Arguments) -> threading.Thread:
+def _start[*Arguments](name: str, run: Callable[[*Arguments], None], *arguments: *Arguments) -> threading.Thread:
     thread = threading.Thread(target=run, args=arguments, name=name, daemon=True)
     thread.start()
     return thread

@@ -16,7 +16,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from agent.etcd import lazy_library as lib
@@ -31,8 +31,6 @@ from agent.system import bounded_reads, tls_contexts
 if TYPE_CHECKING:  # not through `lib`: in Python 3.15 a dataclass looks up its fields' types, and so would load gRPC
     from grpc import UnaryStreamMultiCallable, UnaryUnaryMultiCallable
 
-Request = TypeVar("Request")
-Answer = TypeVar("Answer")
 
 OPTIONS: Final = (
     # With gRPC's defaults (backoff of up to two minutes, subchannels shared between channels), a server counts as
@@ -125,7 +123,7 @@ class TlsFiles:
 
 
 @dataclass(frozen=True, slots=True)
-class Method(Generic[Request, Answer]):
+class Method[Request, Answer]:
     """A unary etcd call on one channel. The name is a metric label."""
 
     name: str
@@ -133,7 +131,7 @@ class Method(Generic[Request, Answer]):
 
 
 @dataclass(frozen=True, slots=True)
-class Stream(Generic[Request, Answer]):
+class Stream[Request, Answer]:
     """An etcd call with a streamed response."""
 
     name: str
@@ -201,7 +199,9 @@ class Link:
         path = f"/etcdserverpb.Auth/{name}"
         return Method(name, self._client.channel.unary_unary(path, response_deserializer=answer.FromString))
 
-    def _unary(self, path: str, request: type[Request], answer: type[Answer]) -> Method[Request, Answer]:
+    def _unary[Request, Answer](
+        self, path: str, request: type[Request], answer: type[Answer]
+    ) -> Method[Request, Answer]:
         """Return the call at this path, such as `Cluster/MemberAdd`, with these message types."""
         call: lib.grpc.UnaryUnaryMultiCallable[Request, Answer] = self._client.channel.unary_unary(
             f"/etcdserverpb.{path}",

@@ -14,8 +14,6 @@ A failed call raises Refused if etcd certainly did nothing, and otherwise Unavai
 - Only this package uses python-etcd3, so the library can be replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
@@ -29,12 +27,10 @@ from agent.etcd.auth import AUTH_DISABLED, Login, Tokens
 from agent.etcd.channels import (
     BATCH_SIZE,
     SMALL_MESSAGES,
-    Answer,
     Link,
     LinkPool,
     MessageLimits,
     Method,
-    Request,
     TlsFiles,
 )
 from agent.etcd.errors import translate_rpc_error
@@ -252,7 +248,7 @@ class EtcdClient:
         """Return the size of a member's keyspace, from the metrics page on its client port."""
         return self._read_metrics(partial(keyspace, endpoint, self._deadlines.read, self._tls))
 
-    def _read_metrics(self, read: Callable[[], Answer]) -> Answer:
+    def _read_metrics[Answer](self, read: Callable[[], Answer]) -> Answer:
         """Make this read of a metrics page, and report its result to `on_call`."""
         started = perf_counter()
         try:
@@ -407,7 +403,7 @@ class EtcdClient:
         )
         return int(self._call(link, link.range, request, self._deadlines.count).count)
 
-    def snapshot(self, endpoint: ClientUrl) -> Generator[bytes, None, None]:
+    def snapshot(self, endpoint: ClientUrl) -> Generator[bytes]:
         """Yield the chunks of a snapshot file. Its last 32 bytes are the SHA-256 of the rest.
 
         Works without a leader. A stream that ends early always raises:
@@ -520,13 +516,15 @@ class EtcdClient:
         self._links.close()
 
     @interrupt_deferred()
-    def _call(self, link: Link, method: Method[Request, Answer], request: Request, deadline: timedelta) -> Answer:
+    def _call[Request, Answer](
+        self, link: Link, method: Method[Request, Answer], request: Request, deadline: timedelta
+    ) -> Answer:
         """Make a call with a login if needed, and report it. Raise Unavailable or Refused."""
         return self._await_and_report(
             link, method, perf_counter(), lambda: self._send_with_login(link, method, request, deadline)
         )
 
-    def _send_with_login(
+    def _send_with_login[Request, Answer](
         self,
         link: Link,
         method: Method[Request, Answer],
@@ -571,7 +569,7 @@ class EtcdClient:
         self._tokens.note_cluster(endpoint, response.header.cluster_id)
         return _status_from(endpoint, response)
 
-    def _await_and_report(
+    def _await_and_report[Request, Answer](
         self, link: Link, method: Method[Request, Answer], started: float, wait: Callable[[], Answer]
     ) -> Answer:
         """Return the response or raise the translated error, and report the result to `on_call`."""

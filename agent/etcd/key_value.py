@@ -33,7 +33,7 @@ class KeyValue(NamedTuple):
         # Try the fast decoder for the usual message first. Whether any other message is valid, the general one decides.
         try:
             return _decode_usual(message)
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             return _decode_any(message)
 
 

@@ -64,7 +64,7 @@ def _start_connections(endpoint: ClientUrl, sockets: ExitStack) -> list[socket.s
     """
     try:
         addresses = socket.getaddrinfo(*host_and_port(endpoint), type=socket.SOCK_STREAM)
-    except (Unavailable, UnicodeError, socket.gaierror):  # not a URL; not a host name; not resolved
+    except Unavailable, UnicodeError, socket.gaierror:  # not a URL; not a host name; not resolved
         return []
 
     started = []

@@ -32,6 +32,6 @@ def _tracked_connections(folder: Path) -> Usage | None:
     try:
         used = int((folder / "nf_conntrack_count").read_text())
         limit = int((folder / "nf_conntrack_max").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return Usage(used, limit) if limit else None

@@ -304,7 +304,7 @@ class DataRoot:
         """Return the generation for a quarantine folder's name: `g000007`, or `unknown`."""
         try:
             identity = self.read().identity
-        except (Unavailable, Refused):
+        except Unavailable, Refused:
             identity = None  # unreadable data must still be movable
         return "unknown" if identity is None else f"g{identity.generation:06d}"
 

@@ -130,6 +130,6 @@ def message_of(line: str) -> str:
     try:
         record = {"msg": before.rpartition("\t")[2], **json.loads(fields)}
         text = ": ".join(str(record[key]) for key in ("msg", "error") if record.get(key))
-    except (ValueError, AttributeError, TypeError, RecursionError):
+    except ValueError, AttributeError, TypeError, RecursionError:
         text = line
     return " ".join(text.split())[:MESSAGE_CHARACTERS]

@@ -137,7 +137,7 @@ def restore(tool: Path, snapshot: Path, into: Path, member: NewMember, bump_revi
 
     try:
         run_tool(command, "snapshot restore", timeout_for(snapshot))
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         shutil.rmtree(into, ignore_errors=True)
         raise
 

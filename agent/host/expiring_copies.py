@@ -58,7 +58,7 @@ def describe(data: Path, identity: Identity | None, segments: wal.SegmentLoader)
         log = wal.read(data, segments)
         if isinstance(inspection, Damaged) or has_any_v2_data(data, log):
             return None
-    except (CallError, Damage, OSError):
+    except CallError, Damage, OSError:
         return None
 
     return QuarantinedCopy(
@@ -127,7 +127,7 @@ def _valid_note(data_root: Path, folder: Path) -> QuarantinedCopy | None:
         doc = Document(bounded_reads.file(folder / NOTE, DOCUMENT).decode())
         is_unchanged = (doc.text("name"), doc.sha256("files")) == (folder.name, files)
         return _from_document(doc) if is_unchanged and not quarantine.is_in_use(data_root, folder) else None
-    except (CallError, OSError, ValueError):
+    except CallError, OSError, ValueError:
         return None
 
 

@@ -72,7 +72,7 @@ def _is_no_directory(path: Path) -> bool:
     """Return whether the name is taken by a file, or by a link that leads nowhere."""
     try:
         os.close(os.open(path, os.O_RDONLY | os.O_DIRECTORY))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return os.path.lexists(path)
     except OSError:
         return False

@@ -169,7 +169,7 @@ class ScratchDatabase:
         """
         try:
             return self.term in (0, entry_header(entry)[1])
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             return False
 
     def skipping_reads(self) -> ScratchDatabase:

@@ -121,7 +121,7 @@ class Follower:
                 connection.request("POST", "/raft", message, dict(headers))
                 answer = connection.getresponse()
                 why = last_words(answer.read(MESSAGE_CHARACTERS))
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return False
         if answer.status != HTTPStatus.NO_CONTENT:
             raise Unavailable(UnknownReason.OURS, f"the temporary etcd rejects raft entries ({answer.status}): {why}")

@@ -243,7 +243,7 @@ def _start_time(pid: int) -> bytes:
     # and `rest[18]` is field 22, the start time. The states Z and X are those of a process that has exited.
     try:
         state, *rest = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return b""
     return b"" if state in (b"Z", b"X") else rest[18]
 

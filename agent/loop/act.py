@@ -16,7 +16,7 @@ No action is repeated here. The next round observes what happened, with the same
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TypeVar, assert_never
+from typing import assert_never
 
 from agent.interfaces import Clients, Etcd
 from agent.model.aws.fleet import Transition
@@ -27,8 +27,6 @@ from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import MemberId
 from agent.model.observation import Observation
-
-T = TypeVar("T")
 
 DONE = actions.Result(actions.Outcome.DONE)
 
@@ -175,7 +173,7 @@ def _members(observed: Observation) -> Membership:
     return observed.membership
 
 
-def _wired(client: T | None) -> T:
+def _wired[T](client: T | None) -> T:
     """Return a client that exists only with certain settings. No rule chooses its actions without those settings."""
     assert client is not None, "the wiring creates each client whenever its setting is used"
     return client

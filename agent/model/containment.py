@@ -9,9 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import StrEnum
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class Where(StrEnum):
@@ -34,7 +31,7 @@ def reraise(_where: Where, error: Exception) -> None:
     raise error
 
 
-def attempt(where: Where, step: Callable[[], T], on_exception: OnException) -> T | Exception:
+def attempt[T](where: Where, step: Callable[[], T], on_exception: OnException) -> T | Exception:
     """Return the result of `step`. If it raises, pass the exception to `on_exception` and return it."""
     try:
         return step()

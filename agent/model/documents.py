@@ -21,14 +21,10 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import Any, TypeVar
+from typing import Any
 
 from agent.model.ids import PeerUrl
 from agent.model.limits import DOCUMENT, NESTING, Limit
-
-T = TypeVar("T")
-Key = TypeVar("Key")
-Choice = TypeVar("Choice", bound=StrEnum)
 
 MAX_UINT64 = (1 << 64) - 1
 YEARS = range(1970, 9000)
@@ -55,7 +51,7 @@ def load(text: str | bytes, limit: Limit = DOCUMENT) -> Any:
     return within_nesting_limit(lambda: json.loads(text, object_pairs_hook=_without_duplicates))
 
 
-def within_nesting_limit(parse: Callable[[], T]) -> T:
+def within_nesting_limit[T](parse: Callable[[], T]) -> T:
     """Call `parse`, and return its result. Raise OverLimit, a ValueError, if its lists and dicts nest too deeply."""
     try:
         value = parse()
@@ -99,7 +95,7 @@ class Document:
         quoted = reprlib.repr(self.value[key]) if self.has(key) else "nothing"
         return ValueError(f"field {key!r}: expected {expected}, got {quoted}")
 
-    def _get(self, key: str, kind: type[T]) -> T:
+    def _get[T](self, key: str, kind: type[T]) -> T:
         """Return a field of this type. Python counts a bool as an int, but `true` must not pass for a number."""
         value = self.value.get(key)
         if not isinstance(value, kind) or (isinstance(value, bool) and kind is not bool):
@@ -145,7 +141,7 @@ class Document:
             raise self.wrong(key, "a port from 1 to 65535")
         return PeerUrl(match[0])
 
-    def choice(self, key: str, kind: type[Choice]) -> Choice:
+    def choice[Choice: StrEnum](self, key: str, kind: type[Choice]) -> Choice:
         """Return the member of the enum `kind` whose value the field has."""
         with suppress(ValueError):
             return kind(self.text(key))
@@ -182,12 +178,12 @@ class Document:
         """Return a nested object as a Document."""
         return Document(self.mapping(key))
 
-    def sequence(self, key: str, read: Callable[[Document, str], T]) -> tuple[T, ...]:
+    def sequence[T](self, key: str, read: Callable[[Document, str], T]) -> tuple[T, ...]:
         """Return a list, reading each element with an accessor: `doc.sequence("names", Document.text)`."""
         # An accessor reads a field of a document, so each element is wrapped in one. Its errors then name the list.
         return tuple(read(Document({key: element}), key) for element in self._get(key, list))
 
-    def table(
+    def table[Key, T](
         self, key: str, read_key: Callable[[Document, str], Key], read: Callable[[Document, str], T]
     ) -> dict[Key, T]:
         """Return an object as a dict, reading its keys with `read_key` and its values with `read`.

@@ -13,11 +13,8 @@ not a client error: the rules detect them and choose `AlertOperator`.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from agent.model.known import Denial, Unknown, UnknownReason
-
-T = TypeVar("T")
 
 NEEDS_REPAIR = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
 """The reasons of failures that last until an operator repairs this instance or its permissions.
@@ -78,7 +75,7 @@ class NothingChangedYet(_BeforeAnyChange, Unavailable):
     """A command lacks an answer that it needs for its first change. A later run may get it."""
 
 
-def unless_invalid(read: Callable[[], T]) -> T | Unknown:
+def unless_invalid[T](read: Callable[[], T]) -> T | Unknown:
     """Return the result of a read, or Unknown if a document is invalid. Any other failure is raised."""
     try:
         return read()
@@ -88,7 +85,7 @@ def unless_invalid(read: Callable[[], T]) -> T | Unknown:
         return error.unknown
 
 
-def try_read(read: Callable[[], T]) -> T | Unknown:
+def try_read[T](read: Callable[[], T]) -> T | Unknown:
     """Return the result of a read, or an Unknown with the reason why it failed."""
     try:
         return read()

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import NoReturn, TypeVar
-
-T = TypeVar("T")
+from typing import NoReturn
 
 
 class UnknownReason(StrEnum):
@@ -83,6 +81,6 @@ def cause_in_words(why: str, detail: str) -> str:
 NOT_ASKED = Unknown(UnknownReason.NOT_ASKED)
 
 
-def known_or(fact: T | Unknown, default: T) -> T:
+def known_or[T](fact: T | Unknown, default: T) -> T:
     """Return the fact, or `default` if it is unknown."""
     return default if isinstance(fact, Unknown) else fact

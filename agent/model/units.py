@@ -51,5 +51,5 @@ def timestamp_in(field: object) -> str:
     """Return a JSON field's ISO time as `timestamp` prints it. A field that is no time is returned as its text."""
     try:
         return timestamp(datetime.fromisoformat(str(field)))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return str(field)

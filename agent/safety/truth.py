@@ -14,11 +14,9 @@ import operator
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import reduce
-from typing import NoReturn, TypeAlias, TypeVar
+from typing import NoReturn
 
 from agent.model.known import Unknown
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -53,7 +51,7 @@ class Truth:
 
 UNKNOWN = Truth(proven=False, disproven=False)
 
-Condition: TypeAlias = Callable[[T], Truth | bool]
+type Condition[T] = Callable[[T], Truth | bool]
 """A test of a fact that is known. It may return a `Truth`, because it may depend on other facts that are unknown."""
 
 
@@ -62,12 +60,12 @@ def truth(value: Truth | bool) -> Truth:
     return value if isinstance(value, Truth) else Truth(proven=bool(value), disproven=not value)
 
 
-def given(fact: T | Unknown, condition: Condition[T]) -> Truth:
+def given[T](fact: T | Unknown, condition: Condition[T]) -> Truth:
     """Return whether the fact meets the condition. It is unknown if the fact is."""
     return UNKNOWN if isinstance(fact, Unknown) else truth(condition(fact))
 
 
-def exists(fact: T | Unknown | None, condition: Condition[T] = lambda _: True) -> Truth:
+def exists[T](fact: T | Unknown | None, condition: Condition[T] = lambda _: True) -> Truth:
     """Return whether the fact is not None and meets the condition. It is unknown if the fact is."""
     return truth(False) if fact is None else given(fact, condition)
 

@@ -210,7 +210,7 @@ class Loader:
         owners = {0}  # root
         try:
             owner = path.lstat().st_uid  # of a link itself: another user's link to a file of root's must not pass
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
 
         with suppress(OSError):

@@ -96,7 +96,7 @@ def copy_bytes(source: int, target: int, count: int) -> int:
     """Copy up to `count` bytes inside the kernel, at the files' current positions. Return how many."""
     try:
         return os.copy_file_range(source, target, count)
-    except (AttributeError, OSError):  # this Python lacks the call, or the filesystem refuses it
+    except AttributeError, OSError:  # this Python lacks the call, or the filesystem refuses it
         return os.sendfile(target, source, None, count)
 
 

@@ -43,7 +43,7 @@ def is_on_root_volume(folder: Path, mounts: Path = MOUNTS, sys: Path = SYS) -> b
             return True
         root_disks = _disks(root, sys)
         folder_disks = _disks(folder_mount, sys)
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return None
 
     # If `/` has no known disk, there is nothing to compare with. A folder without a disk, as in memory or on the

@@ -82,5 +82,5 @@ def resolve(host: str) -> frozenset[str]:
     """Return the IP addresses of a host in their canonical spelling, or an empty set if it does not resolve."""
     try:
         return frozenset(canonical_address(str(info[4][0])) for info in socket.getaddrinfo(host, None))
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return frozenset()

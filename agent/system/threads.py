@@ -5,12 +5,9 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def on_a_thread(call: Callable[[], T]) -> Future[T]:
+def on_a_thread[T](call: Callable[[], T]) -> Future[T]:
     """Start the call, and return the future of its result."""
     future: Future[T] = Future()
 

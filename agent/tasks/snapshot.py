@@ -192,7 +192,7 @@ class SnapshotTasks:
             return version_needed(status.version, status.storage_version)
         try:
             local = bolt.read(self._root.data / "member" / "snap" / "db")
-        except (Damage, OSError, Unavailable):
+        except Damage, OSError, Unavailable:
             return status.version
 
         # The local database says nothing about the format unless it is of the same cluster: it must list the member.

@@ -27,14 +27,12 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 from agent.model.limits import HTTP_CONNECTIONS, HTTP_REQUEST, HTTP_TIME
 from agent.telemetry.log import facts
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 Render = Callable[[], bytes]
 
 
@@ -47,7 +45,7 @@ class Pending:
     """What must be done before `render` is called, such as a new summary. Other responses are rendered meanwhile."""
 
 
-Steps = Generator[int | Pending, bytes, T]
+type Steps[T] = Generator[int | Pending, bytes, T]
 """A generator that yields what it waits for, and returns a T.
 
 It yields `selectors.EVENT_READ`, `selectors.EVENT_WRITE` or a Pending. For a Pending, it is sent the rendered bytes.
@@ -242,7 +240,7 @@ def _exchange(connection: socket.socket, respond: Callable[[bytes], bytes | Pend
         unsent = unsent[sent:]
 
 
-def _when_ready(call: Callable[[], T], event: int) -> Steps[T]:
+def _when_ready[T](call: Callable[[], T], event: int) -> Steps[T]:
     """Return the result of a socket call, and yield the event to wait for whenever it would block."""
     while True:
         try:

@@ -70,7 +70,7 @@ def _is_journal(stream: TextIO, environment: Mapping[str, str]) -> bool:
     """Return whether the stream has the device and inode that systemd names in JOURNAL_STREAM (systemd.exec(5))."""
     try:
         file_status = os.fstat(stream.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return environment.get("JOURNAL_STREAM") == f"{file_status.st_dev}:{file_status.st_ino}"
 
@@ -103,7 +103,7 @@ class _Lines(logging.Formatter):
         """Return the record's message. If its arguments do not fit its format, return the bare format."""
         try:
             return without_secrets(record.getMessage())
-        except (TypeError, ValueError, KeyError):
+        except TypeError, ValueError, KeyError:
             return without_secrets(str(record.msg))
 
     def traceback(self, record: logging.LogRecord) -> str:

@@ -245,7 +245,7 @@ def _about_in(folder: Path) -> dict[str, dict[str, str]] | None:
             # Parse both parts only to validate them, so that callers need not expect a ValueError.
             _issued(doc.value)
             _subjects(doc.value)
-        except (FileNotFoundError, ValueError, AssertionError):  # `Authorities` asserts that it trusts its issuer
+        except FileNotFoundError, ValueError, AssertionError:  # `Authorities` asserts that it trusts its issuer
             return None
     return dict(doc.value)
 

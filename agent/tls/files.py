@@ -98,7 +98,7 @@ def is_only_for_servers(path: Path) -> bool:
     """
     try:
         uses = certificates_in(path, is_bundle=False)[0].extensions.get_extension_for_class(x509.ExtendedKeyUsage)
-    except (OSError, ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
+    except OSError, ValueError, x509.ExtensionNotFound, x509.DuplicateExtension:
         return False
     return {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}.isdisjoint(uses.value)
 
@@ -110,7 +110,7 @@ def key_kind_in(path: Path) -> KeyKind | None:
     """
     try:
         key = certificates_in(path, is_bundle=False)[0].public_key()
-    except (OSError, ValueError, UnsupportedAlgorithm):
+    except OSError, ValueError, UnsupportedAlgorithm:
         return None
     return KeyKind.RSA if isinstance(key, RSAPublicKey) else KeyKind.ECDSA  # Ed25519 uses ECDSA's suites
 
@@ -144,6 +144,6 @@ def _issuers(certificate: x509.Certificate, candidates: Sequence[x509.Certificat
 def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from agent.aws.ec2 import Ec2Cloud
 from agent.aws.session import Aws
@@ -22,8 +21,6 @@ from agent.model.aws.dns import endpoint_of
 from agent.model.aws.fleet import Fleet, FleetDescription
 from agent.model.aws.partial_listing import NoListing
 from agent.model.ids import ClientUrl, InstanceId
-
-Listing = TypeVar("Listing", bound=FleetDescription)
 
 
 class AddressedCloud(Ec2Cloud):
@@ -99,7 +96,7 @@ def url_at_other_address(url: ClientUrl, others: Mapping[str, str]) -> ClientUrl
     return ClientUrl(url_of(url.partition("://")[0], others[host_and_port[0]], host_and_port[1]))
 
 
-def addressed(listing: Listing, family: Family) -> Listing:
+def addressed[Listing: FleetDescription](listing: Listing, family: Family) -> Listing:
     """Return the listing with each `private_ip` set to the address that an agent in `family` uses.
 
     That is the instance's address of this family, or else its other one.

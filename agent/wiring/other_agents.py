@@ -100,7 +100,7 @@ class HttpAgents:
         try:
             findings = self._read(address, "/view").sequence("differing", Document.within)
             return [MemberId(document.hexadecimal("member")) for document in findings]
-        except (Unavailable, ValueError):
+        except Unavailable, ValueError:
             return []  # an agent that is down must not keep the cluster from healing
 
     def spaces(self, addresses: Sequence[str]) -> Mapping[str, Space]:
@@ -112,7 +112,7 @@ class HttpAgents:
     def _space_at(self, address: str) -> Space | None:
         try:
             return _space(self._read(address, "/view"))
-        except (Unavailable, ValueError):
+        except Unavailable, ValueError:
             return None
 
     def reload_due(self, address: str) -> bool:
@@ -129,9 +129,9 @@ class HttpAgents:
         for tls in (False, True):
             try:
                 return Document(_get(address, self._port, route, self._deadline, tls=tls), AGENT_STATUS)
-            except (TimeoutError, ConnectionRefusedError, ValueError):
+            except TimeoutError, ConnectionRefusedError, ValueError:
                 break  # nothing answers, or the answer is no JSON: the other scheme would not help
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 continue  # a server that speaks the other scheme fails like this
         raise Unavailable(UnknownReason.UNREACHABLE, f"its agent gives no status on port {self._port}")
 

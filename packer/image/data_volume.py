@@ -438,7 +438,7 @@ def volume_id(known: Path) -> str | None:
     """Return the volume ID from the NVMe serial number, which is the ID without its hyphen."""
     try:
         serial = (known / "device/serial").read_text().strip()
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return None
     found = re.fullmatch(r"vol-?([0-9a-f]{8,17})", serial)
     return f"vol-{found[1]}" if found else None

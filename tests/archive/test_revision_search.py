@@ -104,7 +104,7 @@ class Archive:
     def header(self, _: int, number: int) -> ChunkHeader:
         return self.stored[number - 1].header
 
-    def chunks(self, _: int, numbers: range) -> Generator[Chunk, None, None]:
+    def chunks(self, _: int, numbers: range) -> Generator[Chunk]:
         return (self.stored[number - 1] for number in numbers)
 
     def replay(self, point: Point | None) -> tuple[Cost, int, str]:

@@ -82,7 +82,7 @@ def outside(machine: Booted, inside: int) -> int:
         try:
             ids = next(line for line in status.read_text().splitlines() if line.startswith("NSpid:")).split()
             same = (status.parent / "ns/pid").readlink() == Path(f"/proc/{machine.init}/ns/pid").readlink()
-        except (OSError, StopIteration):
+        except OSError, StopIteration:
             continue
         if same and int(ids[-1]) == inside:
             return int(ids[1])

@@ -59,7 +59,7 @@ class OnMinio:
     def answers(self) -> bool:
         try:
             return bool(self.s3.list_buckets())
-        except (BotoCoreError, ClientError):
+        except BotoCoreError, ClientError:
             return False
 
 

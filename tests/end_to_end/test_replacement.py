@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -39,7 +39,6 @@ JOIN_TIMEOUT_S = 10.0
 LONG_AGO = datetime.min.replace(tzinfo=UTC)
 
 MakeFleet = Callable[..., Lab]
-T = TypeVar("T")
 
 
 @pytest.fixture
@@ -76,7 +75,7 @@ def three(one_three: Lab) -> Lab:
 # ---- terminated instances -------------------------------------------------------------------------------------------
 
 
-def only(found: list[T]) -> T:
+def only[T](found: list[T]) -> T:
     assert len(found) == 1, found
     return found[0]
 

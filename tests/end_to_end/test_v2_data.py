@@ -24,7 +24,7 @@ def request(address: str, method: str, path: str, body: str | None = None) -> by
         connection.request(method, path, body)
         answer = connection.getresponse()
         return answer.read() if answer.status < 300 else None
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
     finally:
         connection.close()

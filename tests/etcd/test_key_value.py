@@ -23,7 +23,7 @@ def encoded(pair: KeyValue) -> bytes:
 def outcome(message: bytes) -> KeyValue | None:
     try:
         return KeyValue.decode(message)
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return None
 
 

@@ -573,7 +573,7 @@ def test_a_database_without_its_log_counts_as_data(tmp_path: Path, version: Etcd
 def names_members(database: Path) -> bool:
     try:
         return bool(bolt.read(database).members)
-    except (Damage, Unavailable, OSError):
+    except Damage, Unavailable, OSError:
         return False  # it has only just begun
 
 

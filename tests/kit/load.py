@@ -139,7 +139,7 @@ def _put_over(connection: http.client.HTTPConnection, key: str) -> tuple[int, in
             members.headers_for(connection.host),
         )
         header = json.loads(connection.getresponse().read()).get("header")
-    except (OSError, http.client.HTTPException, ValueError):
+    except OSError, http.client.HTTPException, ValueError:
         return None
     return None if header is None else (int(header["revision"]), int(header["raft_term"]))
 

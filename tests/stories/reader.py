@@ -19,7 +19,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 WORDS = ("given", "when", "then")
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven")
@@ -87,8 +86,6 @@ SLOTS: dict[str, tuple[str, Callable[[str], object]]] = {
     "quote": (r'"[^"]+"', lambda text: text.strip('"')),
 }
 
-Meaning = TypeVar("Meaning", bound=Callable[..., None])
-
 
 class Vocabulary:
     """Sentences and their functions. `(this|that)` matches either word; slots become keyword arguments."""
@@ -96,7 +93,7 @@ class Vocabulary:
     def __init__(self) -> None:
         self.known: dict[str, tuple[re.Pattern[str], Callable[..., None]]] = {}
 
-    def means(self, sentence: str) -> Callable[[Meaning], Meaning]:
+    def means[Meaning: Callable[..., None]](self, sentence: str) -> Callable[[Meaning], Meaning]:
         pattern = sentence.replace("(", "(?:")
         for slot, (shape, _) in SLOTS.items():
             pattern = pattern.replace(f"{{{slot}}}", f"(?P<{slot}>{shape})")

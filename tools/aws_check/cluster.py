@@ -199,7 +199,7 @@ def failed_launches(autoscaling: Any, group: str) -> list[str]:
     """AWS's reasons for a group's recent failures, each once. Empty if AWS does not tell."""
     try:
         found = autoscaling.describe_scaling_activities(AutoScalingGroupName=group)["Activities"]
-    except (ClientError, BotoCoreError):
+    except ClientError, BotoCoreError:
         return []
     failed = [each for each in found if each["StatusCode"] == "Failed"]
     return sorted({f"a launch failed: {each.get('StatusMessage', '')}" for each in failed})

@@ -17,7 +17,6 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from agent.etcd.client import EtcdClient
 from agent.etcd.startup import read_startup
@@ -32,8 +31,6 @@ from tests.kit.lab.kept_volumes import no_launches
 from tests.kit.lab.recovery import acted
 from tools.bench import bare, processes, sink
 from tools.bench.report import Table, spread
-
-T = TypeVar("T")
 
 PATIENCE_S = 120.0
 STEADY_S = 6.0
@@ -175,7 +172,7 @@ def _watch_start(address: str) -> dict[str, float]:
     return at
 
 
-def _when(ask: Callable[[], T | None], every_s: float = 0.02) -> T:
+def _when[T](ask: Callable[[], T | None], every_s: float = 0.02) -> T:
     """Return the first answer that is true. A call that etcd refuses or misses is repeated."""
     deadline = time.monotonic() + PATIENCE_S
     while True:

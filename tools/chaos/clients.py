@@ -172,7 +172,7 @@ def _ask(opened: http.client.HTTPConnection, path: str, body: dict[str, Any]) ->
     try:
         opened.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
         said: dict[str, Any] = json.loads(opened.getresponse().read())
-    except (OSError, http.client.HTTPException, ValueError):
+    except OSError, http.client.HTTPException, ValueError:
         return Outcome.UNKNOWN, {}
     if "header" in said:
         return Outcome.OK, said

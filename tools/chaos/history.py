@@ -12,7 +12,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass
 from enum import Enum
 from pathlib import Path
-from typing import TypeAlias
 
 
 class Outcome(Enum):
@@ -62,7 +61,7 @@ class Read:
     lineage: int = 0
 
 
-Attempt: TypeAlias = Write | Read
+type Attempt = Write | Read
 
 
 @dataclass(frozen=True)

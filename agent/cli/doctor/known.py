@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
 from agent.system import durable_files
 
-T = TypeVar("T")
 
-
-def known(read: Callable[[], T]) -> T | Unknown:
+def known[T](read: Callable[[], T]) -> T | Unknown:
     """Return the result of `read`, or an Unknown with the reason if a client or a system call fails.
 
     Unlike `try_read`, this also catches OSError, because doctor reads many files directly.

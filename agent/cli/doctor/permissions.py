@@ -133,7 +133,7 @@ def _try(permission: Permission, context: TrialContext) -> Outcome | Unknown:
 
     try:
         return attempt(context)
-    except (AlreadyExists, NotFound):
+    except AlreadyExists, NotFound:
         return Outcome.ALLOWED  # a denial would have come first
     except NotSupported:
         return Outcome.UNTRIED  # the store does not implement the call, which says nothing about the permission

@@ -117,7 +117,7 @@ def _files(folder: Path, suffix: str) -> Iterator[Path]:
     """Yield the folder's files with this suffix, or none if the folder is missing. Raise OSError if unreadable."""
     try:
         names = sorted(os.listdir(folder))  # noqa: PTH208 - glob() silently skips an unreadable directory
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     yield from (folder / name for name in names if name.endswith(suffix))
 

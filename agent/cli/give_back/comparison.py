@@ -11,14 +11,12 @@ from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from agent.cli.give_back.key_client import MOST_OPERATIONS
 from agent.cli.give_back.kubernetes import ENCRYPTED, PROTOBUF, ROOT
 from agent.cli.keys.index import Entry, KeyIndex
 from agent.etcd.key_value import KeyValue
-
-T = TypeVar("T")
 
 KEY_BYTES = 8 << 10
 """The bytes that count as one key. A larger key and value count as several, so batches and the rate bound bytes too."""
@@ -111,7 +109,7 @@ class Comparison:
             on_keys(len(self._leases))
 
     def __iter__(self) -> Iterator[Compared]:
-        return map(Compared, self._entries(), self._leases, self._revisions, self._current_leases)
+        return map(Compared, self._entries(), self._leases, self._revisions, self._current_leases, strict=True)
 
     def _note(self, old: KeyValue, current: KeyValue | None) -> None:
         """Append the result for one key. `old` is the snapshot's version, and `current` the cluster's, if any."""
@@ -130,7 +128,7 @@ def weight(entry: Entry) -> float:
     return max(1.0, (len(entry.key) + entry.value_bytes) / KEY_BYTES)
 
 
-def batches(items: Iterable[T], weight_of: Callable[[T], float], most: float) -> Iterator[list[T]]:
+def batches[T](items: Iterable[T], weight_of: Callable[[T], float], most: float) -> Iterator[list[T]]:
     """Yield the items in batches of at most this weight. A heavier item is a batch of its own."""
     batch: list[T] = []
     total = 0.0

@@ -136,7 +136,7 @@ def decode(value: bytes, resource: bytes = b"") -> Object | None:
     try:
         decoded = _from_protobuf(value, resource) if value.startswith(PROTOBUF) else _from_json(value, resource)
     # The value may be any bytes, and the parsers do not check its shape. So each of these errors means "no object".
-    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError:
         return None
     return decoded if decoded.uid else None
 

@@ -15,7 +15,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TypeVar
 
 from agent.cli.give_back.key_client import KeyClient, Write
 from agent.cli.shared.progress import print_above
@@ -27,8 +26,6 @@ from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import duration
 from agent.system.clock import SystemClock
-
-T = TypeVar("T")
 
 PATIENCE = timedelta(minutes=1)
 """How long a search for a serving member may take."""
@@ -93,7 +90,7 @@ class Members:
         self.revision = max(self.revision, revision)
         return revision, succeeded
 
-    def read(self, call: Callable[[ClientUrl], T]) -> T:
+    def read[T](self, call: Callable[[ClientUrl], T]) -> T:
         """Make a call that is safe to repeat, and return its result. If it fails, try it again at another member."""
         began = self.clock.now()
         has_moved = False

@@ -18,7 +18,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from hashlib import blake2b
 from itertools import chain
-from typing import TypeVar
 
 from agent.cli.give_back.comparison import KEY_BYTES, batches
 from agent.cli.give_back.key_client import MOST_OPERATIONS
@@ -26,9 +25,6 @@ from agent.cli.keys.diff import Difference, Kind
 from agent.cli.shared import scratch
 from agent.etcd.files.key_requests import KeyRequest
 from agent.etcd.key_value import KeyValue
-
-P = TypeVar("P")
-"""A request's *place*: whatever the caller needs to open the state right after it. This module only passes it back."""
 
 TABLES = """
 CREATE TABLE cluster (key PRIMARY KEY, digest);
@@ -72,15 +68,16 @@ class Newer:
     def close(self) -> None:
         self._tables.close()
 
-    def fullest(
+    def fullest[Place](
         self,
         source: Iterable[KeyValue],
-        later: Iterable[tuple[P, KeyRequest]],
+        later: Iterable[tuple[Place, KeyRequest]],
         untimed: Callable[[], AbstractContextManager[None]] = nullcontext,
-    ) -> P | None:
+    ) -> Place | None:
         """Return the place of the best later state, or None if no later request writes a new value that counts.
 
-        `source` are the source's keys. `later` are the requests after the source, in order, each with its place.
+        `source` are the source's keys. `later` are the requests after the source, in order, each with its place:
+        whatever the caller needs to open the state right after that request.
         The work on the source's keys runs inside `untimed`, so that the caller can leave it out of a time limit.
 
         A value is *new* if the source does not have it. The candidates are the states right after a put of a new value

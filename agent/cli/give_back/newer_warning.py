@@ -161,7 +161,7 @@ class NewerCheck:
             f"If the keys were lost after that, check on from a later source: try {option} with --dry-run."
         )
 
-    def _requests(self) -> Generator[tuple[int | Archived, KeyRequest], None, None]:
+    def _requests(self) -> Generator[tuple[int | Archived, KeyRequest]]:
         """Yield the requests after the source, each with its position, until the time is up."""
         # First those that the source's own database has in its history.
         last = min(self.index.database.revision, self._scope.revisions(self.copy.generation))
@@ -192,7 +192,7 @@ class NewerCheck:
                     self._note_unchecked(f"The log archive after {timestamp(chunk.at)}", at_option(chunk))
                     return
 
-    def _entries(self) -> Generator[tuple[Archived, bytes], None, None]:
+    def _entries(self) -> Generator[tuple[Archived, bytes]]:
         """Yield the log archive's entries after the source's database, and note the archive's gaps in `_gap`.
 
         The walk goes from snapshot to snapshot, oldest first. A *stretch* is one snapshot, with the archived entries

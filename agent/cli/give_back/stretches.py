@@ -32,7 +32,7 @@ class Stretch:
 
     def entries(
         self, store: ChunkStore, after: int = 0, revision: int = sys.maxsize
-    ) -> Generator[tuple[int, bytes, ChunkHeader], None, None]:
+    ) -> Generator[tuple[int, bytes, ChunkHeader]]:
         """Yield the raft index, the bytes and the chunk of each of the stretch's entries after the index `after`.
 
         The entries end early if one is missing, or after the first chunk that is known to reach `revision`. That chunk

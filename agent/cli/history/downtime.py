@@ -233,7 +233,7 @@ def _latest(*times: datetime | None) -> datetime | None:
 
 def entries(outages: Sequence[Outage]) -> list[Entry]:
     """Return a line for each of these outages, which are oldest first."""
-    return list(map(entry, outages, (None, *outages)))
+    return list(map(entry, outages, (None, *outages), strict=False))
 
 
 def entry(outage: Outage, previous: Outage | None = None) -> Entry:

@@ -234,7 +234,7 @@ class KeyIndex:
         """Return the key's newest version with its value."""
         try:
             return self.database.read(entry.offset, entry.length)
-        except (Damage, OSError):
+        except Damage, OSError:
             # Enter `_translating` only after a failure. This method runs for each key, so that would be slow otherwise.
             with self._translating():
                 raise

@@ -313,7 +313,7 @@ class _Run:
             written = self.site.write(report, next_record(report, plan, source, self.request), source, create)
             # Without this announcement, the agents might read the record only after minutes.
             self.here.announce(reachable_agents(report))
-        except (Unavailable, KeyboardInterrupt):  # a write without a reply may have happened
+        except Unavailable, KeyboardInterrupt:  # a write without a reply may have happened
             self.site.say_may_be_written(plan)
             raise
 

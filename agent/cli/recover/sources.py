@@ -168,7 +168,7 @@ class Sources:
         copy = replace(copy, kind=snapshot.ImportKind.MEMBER, cluster_id=status.cluster_id)
         return self._opened(url, copy, report, tuple(unmanaged))
 
-    def _snapshot_of(self, url: ClientUrl) -> Generator[bytes, None, None]:
+    def _snapshot_of(self, url: ClientUrl) -> Generator[bytes]:
         with _asking(url):
             yield from self.etcd.snapshot(url)
 

@@ -8,14 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from agent.cli.shared import console, recording
 from agent.model.faults import Refused, try_read
 from agent.model.known import known_or
 from agent.settings.schema import Settings
-
-Plan = TypeVar("Plan")
 
 NO_TERMINAL = "cannot ask for confirmation, because standard input is not a terminal: pass --yes"
 NOT_DELETED = "nothing was deleted: type `delete` on a terminal, or pass --yes"  # a `refusal` for `require_word`
@@ -33,7 +30,7 @@ class Concern:
     text: str  # for the refusal, if the concern is new
 
 
-def confirmed(
+def confirmed[Plan](
     shown: Plan,
     *,
     ask: Callable[[], None],

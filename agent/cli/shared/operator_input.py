@@ -5,11 +5,8 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable
 from datetime import timedelta
-from typing import TypeVar
 
 from agent.settings.kinds import Duration, Integer, InvalidValue
-
-T = TypeVar("T")
 
 TIMEOUT = Duration(timedelta(seconds=1), timedelta(days=7))
 
@@ -24,7 +21,7 @@ def number_up_to(most: int) -> Callable[[str], int]:
     return lambda text: _read(kind.read_text, kind.expected, text)
 
 
-def _read(read: Callable[[str], T], expected: str, text: str) -> T:
+def _read[T](read: Callable[[str], T], expected: str, text: str) -> T:
     try:
         return read(text)
     except InvalidValue:

@@ -118,7 +118,7 @@ def listens(url: ClientUrl, settings: Settings) -> bool | None:
         socket.create_connection(host_and_port(url), seconds, all_errors=True).close()
     except ExceptionGroup as errors:
         return False if all(isinstance(exception, ConnectionRefusedError) for exception in errors.exceptions) else None
-    except (OSError, UnicodeError, Unavailable):  # not resolved; not a host name; not a URL
+    except OSError, UnicodeError, Unavailable:  # not resolved; not a host name; not a URL
         return None
     return True
 

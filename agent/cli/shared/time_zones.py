@@ -54,7 +54,7 @@ def _zone(name: str) -> ZoneInfo | None:
     """Return the zone of this name, or None if this machine does not know it."""
     try:
         return ZoneInfo(name)
-    except (LookupError, ValueError, OSError):
+    except LookupError, ValueError, OSError:
         return None
 
 

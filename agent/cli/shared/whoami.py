@@ -23,7 +23,7 @@ def whoami() -> str:
     """Return `user@host`. A user without a name, as in some containers, is given by its UID."""
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         user = str(os.getuid())
     return f"{user}@{socket.gethostname()}"
 
@@ -37,7 +37,7 @@ def caller(clients: Wiring, within_seconds: float = STS_WITHIN_SECONDS) -> str:
     """
     try:
         return on_a_thread(partial(_by_credentials, clients)).result(within_seconds)
-    except (CallError, TimeoutError):
+    except CallError, TimeoutError:
         return whoami()
 
 

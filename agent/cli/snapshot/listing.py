@@ -88,7 +88,7 @@ def show_list(
     where = "" if of is None else f"in {of.name}, "
     console.say(f"{where}the newest generation is {head.generation if head else 'none'}; newest snapshots first")
     ages = (snapshot.since_taken for snapshot in shown)  # a row's `age_seconds` counts from the upload
-    console.say(*table([("name", "age", "size", "state", "note"), *map(_cells, rows, ages)]))
+    console.say(*table([("name", "age", "size", "state", "note"), *map(_cells, rows, ages, strict=True)]))
     # If S3 has archived the best snapshot, say how to have it restored.
     if (awaited := archived_snapshot.find(best, listed)) is not None:
         console.say("", f"A recovery would wait for the newest: {archived_snapshot.what_to_do(awaited)}")

@@ -32,7 +32,7 @@ class Usage(NamedTuple):
 
     def plus(self, other: Usage) -> Usage:
         """Return the sum of each field."""
-        return Usage._make(map(add, self, other))
+        return Usage._make(map(add, self, other, strict=True))
 
 
 NO_USAGE = Usage()

@@ -56,5 +56,5 @@ def _text(path: Path) -> str:
     """Return the file's text. An unreadable file gives "", which matches no volume."""
     try:
         return bounded_reads.file(path, DOCUMENT).decode()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""

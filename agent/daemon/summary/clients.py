@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from agent.aws.permissions import Feature, statements_for
 from agent.bucket.replication import S3Replication
@@ -37,13 +37,11 @@ from agent.wiring.iam_scope import iam_scope
 from agent.wiring.instance import InstanceWiring
 from agent.wiring.status_client import ask_for_view
 
-T = TypeVar("T")
-
 
 class Starter(Protocol):
     """Runs a call, and returns the future of its result. The simulation passes one that needs no thread."""
 
-    def __call__(self, call: Callable[[], T], /) -> Future[T]: ...
+    def __call__[T](self, call: Callable[[], T], /) -> Future[T]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,11 +67,11 @@ class SummaryClients:
     authenticates: Callable[[], bool] | None = None  # by the local member's database; None: that is not read
     healing: HealingCheck | None = None  # None: a replacement's needs are not checked, as in a command's own summary
 
-    def begin(self, read: Callable[[], T]) -> Future[T | Unknown]:
+    def begin[T](self, read: Callable[[], T]) -> Future[T | Unknown]:
         """Start a read. If it fails, its result is Unknown."""
         return self.start(partial(_or_unknown, read, self.on_exception))
 
-    def begin_or_none(self, read: Callable[[], T]) -> Future[T | None]:
+    def begin_or_none[T](self, read: Callable[[], T]) -> Future[T | None]:
         """Start a read. If it fails, its result is None."""
         return self.start(partial(_or_none, read, self.on_exception))
 
@@ -82,11 +80,11 @@ class SummaryClients:
         return self.start(lambda: _or_none(read, self.on_exception) or Facts())
 
 
-def _or_none(read: Callable[[], T], on_exception: OnException) -> T | None:
+def _or_none[T](read: Callable[[], T], on_exception: OnException) -> T | None:
     return known_or(_or_unknown(read, on_exception), None)
 
 
-def _or_unknown(read: Callable[[], T], on_exception: OnException) -> T | Unknown:
+def _or_unknown[T](read: Callable[[], T], on_exception: OnException) -> T | Unknown:
     # A bug's exception becomes Unknown too. A future that held it would raise it again in each later refresh.
     result = attempt(Where.READ, partial(try_read, read), on_exception)
     return Unknown(UnknownReason.FAILED, f"a bug in the agent: {result!r}") if isinstance(result, Exception) else result

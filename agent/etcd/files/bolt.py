@@ -26,7 +26,7 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from pathlib import Path
 from time import perf_counter
-from typing import IO, TypeVar
+from typing import IO
 
 from agent.etcd.files.btree import META_PAGES, Tree, errors_as_damage, packed_bytes
 from agent.etcd.files.damage import Damage, DatabaseDamage
@@ -53,8 +53,6 @@ RECORD_NAME = re.compile(rb"[\x00-\x7f].{7}_[\x00-\x7f].{7}t?", re.DOTALL)
 # The sample of `defragmented_bytes`. Its leaves come in runs, because how an element packs depends on its neighbours.
 SAMPLE_RUNS = 1024
 LEAVES_PER_RUN = 16
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +127,7 @@ def has_corrupt_alarm(path: Path) -> bool:
     return _in_one_transaction(path, _has_corrupt_alarm)
 
 
-def _in_one_transaction(path: Path, reader: Callable[[Tree], T]) -> T:
+def _in_one_transaction[T](path: Path, reader: Callable[[Tree], T]) -> T:
     """Call `reader` until etcd commits nothing during the call, and return that call's result or raise its Damage.
 
     After a commit, etcd may overwrite pages that the reader is using. So a result or a Damage from such a call is
@@ -190,7 +188,7 @@ def format_version(path: Path) -> str | None:
     """Return `Contents.format_version`, or None if the database cannot be read."""
     try:
         return read(path).format_version
-    except (Damage, OSError, Unavailable):
+    except Damage, OSError, Unavailable:
         return None
 
 
@@ -332,7 +330,7 @@ def _name(encoded: bytes) -> str:
     return encoded.decode(errors="replace")
 
 
-def _or_damage(reader: Callable[[Tree], T], tree: Tree) -> T | Damage:
+def _or_damage[T](reader: Callable[[Tree], T], tree: Tree) -> T | Damage:
     """Return the reader's result, or the damage that it met."""
     try:
         with errors_as_damage():

@@ -144,7 +144,11 @@ class Page(NamedTuple):
             end += key_length
 
         keys = [key for key, _ in self.children()]
-        if keys[0] < lowest or not all(map(lt, keys, keys[1:])) or (limit is not None and keys[-1] >= limit):
+        if (
+            keys[0] < lowest
+            or not all(map(lt, keys, keys[1:], strict=False))
+            or (limit is not None and keys[-1] >= limit)
+        ):
             raise _wrong_order(number)
 
     def _headers(self, header: struct.Struct) -> Iterator[tuple[int, tuple[int, ...]]]:

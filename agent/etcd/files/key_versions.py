@@ -108,7 +108,7 @@ class KeyVersions:
         message = os.pread(self._file, length, offset) if self._inline is None else self._inline[offset:][:length]
         try:
             return KeyValue.decode(message)
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             with errors_as_damage():  # entered only on an error, because entering takes as long as decoding
                 raise
 

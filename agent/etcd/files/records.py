@@ -286,7 +286,7 @@ def _add_if_intact(builder: _Builder, data: bytes, begin: int, end: int) -> bool
     """
     try:
         kind, crc, payload = parse_record(data, begin, end)
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return False
     if kind != CRC:
         running = google_crc32c.extend(builder.crc, payload)

@@ -359,7 +359,7 @@ def snapshot_membership(path: Path, mark: records.Mark) -> Membership | None:
         if (values.get(3, 0), values.get(2, 0)) != (mark.term, mark.index):
             return None
         voters, learners = _conf_state(bytes_fields(metadata).get(1, b""))
-    except (IndexError, KeyError, ValueError):
+    except IndexError, KeyError, ValueError:
         return None
 
     try:

@@ -66,7 +66,7 @@ class Log:
         try:
             event: dict[str, Any] = json.loads(line)
             at = datetime.fromisoformat(event.pop("time" if self._unit == AGENT else "ts"))
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             at = self._at if self._at != NEVER else datetime.fromtimestamp(self._path.stat().st_mtime, UTC)
             return Entry(at, self._unit, {"MESSAGE": line, "PRIORITY": "6"})
 

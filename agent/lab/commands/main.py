@@ -409,7 +409,7 @@ def _as_in_a_file(key: str, text: str) -> object:
     try:
         kind = DECLARED[key].kind
         return tomllib.loads(f"value = {kind.toml(kind.read_text(text))}")["value"]
-    except (KeyError, InvalidValue):
+    except KeyError, InvalidValue:
         return text
 
 

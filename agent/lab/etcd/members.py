@@ -93,7 +93,7 @@ def _post(
     try:
         opened.request("POST", path, json.dumps(body), headers_for(address))
         answer: dict[str, Any] = json.loads(opened.getresponse().read())
-    except (OSError, http.client.HTTPException, ValueError):
+    except OSError, http.client.HTTPException, ValueError:
         return None
     finally:
         opened.close()
@@ -147,7 +147,7 @@ def role_in_metrics(address: str, timeout_s: float = TIMEOUT_S, port: int = METR
     try:
         opened.request("GET", "/metrics")
         lines = opened.getresponse().read().decode().splitlines()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
     finally:
         opened.close()

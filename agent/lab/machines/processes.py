@@ -150,6 +150,6 @@ def alive(pid: int) -> bool:
     """Return whether a process exists and is not a zombie."""
     try:
         state = (PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()[0]
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return False
     return state not in "ZX"

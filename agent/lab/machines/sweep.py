@@ -34,7 +34,7 @@ def read_state(folder: Path) -> dict[str, Any] | None:
     """Return the state that the daemon wrote when it became ready, or None."""
     try:
         state: dict[str, Any] = json.loads((folder / STATE).read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return state
 
@@ -107,7 +107,7 @@ def main() -> None:
 def _leaves_nothing(folder: Path) -> bool:
     try:
         return bool(json.loads((folder / SPEC).read_text())["leaves_nothing"])
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return False
 
 

@@ -51,7 +51,7 @@ class Check:
                 with connection.getresponse() as response:
                     response.read()
                     return target_health.matches(self.codes, response.status)
-        except (OSError, ValueError, http.client.HTTPException):
+        except OSError, ValueError, http.client.HTTPException:
             return False
 
 

@@ -67,7 +67,7 @@ def ask(agent: Agent, path: str, headers: dict[str, str]) -> Answer | None:
         connection.request("GET", path, headers=headers)
         response = connection.getresponse()
         return Answer(response.status, response.getheaders(), response.read())
-    except (OSError, ValueError, http.client.HTTPException):
+    except OSError, ValueError, http.client.HTTPException:
         return None
     finally:
         connection.close()

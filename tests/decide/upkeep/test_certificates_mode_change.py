@@ -113,7 +113,9 @@ class TestJoining:
         [(CA_OFF, (OFF, CA_OFF)), (CA, (CA_OFF, CA)), (CA_OFF, (CA, CA_OFF)), (OFF, (CA_OFF, OFF))],
     )
     def test_the_next_step_joins(self, ours: Step, theirs: tuple[Step, Step]) -> None:
-        assert isinstance(at(ours, about_to_join(), *map(member_at, theirs, (A, B))).action, actions.AddLearner)
+        assert isinstance(
+            at(ours, about_to_join(), *map(member_at, theirs, (A, B), strict=True)).action, actions.AddLearner
+        )
 
     @pytest.mark.parametrize(
         ("ours", "theirs", "said"),

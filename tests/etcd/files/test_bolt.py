@@ -111,7 +111,7 @@ def test_an_inspection_meets_a_damaged_leaf(tmp_path: Path) -> None:
 def passes(read: Callable[[bytes], object], record: bytes) -> bool:
     try:
         read(record)
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return False
     return True
 

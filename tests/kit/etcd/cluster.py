@@ -140,7 +140,7 @@ class Server:
         try:
             connection.request("GET", path)
             return connection.getresponse().read().decode()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return ""
         finally:
             connection.close()

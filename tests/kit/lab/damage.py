@@ -28,7 +28,7 @@ def is_stopped(pid: int) -> bool:
     """Return whether every thread has stopped. A signal is delivered later than `kill` returns."""
     try:
         return all(each.read_text().rpartition(") ")[2][0] == "T" for each in Path(f"/proc/{pid}").glob("task/*/stat"))
-    except (FileNotFoundError, ProcessLookupError):  # a thread has ended
+    except FileNotFoundError, ProcessLookupError:  # a thread has ended
         return False
 
 

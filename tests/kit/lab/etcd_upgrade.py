@@ -40,7 +40,7 @@ def cluster_version(instance: Instance) -> str:
         connection.request("GET", "/version")
         said = json.loads(connection.getresponse().read())
         return str(said["etcdcluster"])
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return "no answer"
     finally:
         connection.close()

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
@@ -25,8 +25,6 @@ from agent.lab.etcd.members import Member, Status
 from agent.lab.machines import sweep, volume_units
 from agent.lab.spec import IMDS_PORT, OPERATOR_KEY, LabSpec
 from tests.kit.etcd.cluster import PATIENCE_S
-
-T = TypeVar("T")
 
 HTTP_PORT = 9379
 LOG_LINES_SHOWN = 25
@@ -37,7 +35,7 @@ AS_OPERATOR = {"AWS_ACCESS_KEY_ID": OPERATOR_KEY, "AWS_SECRET_ACCESS_KEY": "lab"
 # ---- waiting ---------------------------------------------------------------------------------------------------------
 
 
-def wait_until(predicate: Callable[[], T | None], timeout_s: float, what: str, every_s: float = 0.1) -> T:
+def wait_until[T](predicate: Callable[[], T | None], timeout_s: float, what: str, every_s: float = 0.1) -> T:
     """Return the first true answer of `predicate`. Fails the test, naming `what`, if there is none in time."""
     timeout_s = max(timeout_s, PATIENCE_S)
     deadline = time.monotonic() + timeout_s
@@ -187,7 +185,7 @@ def has_http_tls(instance: Instance) -> bool:
     """Return whether an instance's settings file has `http.tls`. A missing or broken file has not."""
     try:
         settings = tomllib.loads((instance.folder / "config.toml").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return settings.get("http", {}).get("tls") is True
 
@@ -206,7 +204,7 @@ def fetch(instance: Instance, path: str, timeout_s: float = 5.0, *, tls: bool | 
         connection.request("GET", path, headers={"Accept": "application/json"})
         answer = connection.getresponse()
         return answer.status, answer.read().decode()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
     finally:
         connection.close()

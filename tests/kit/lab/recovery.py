@@ -382,6 +382,6 @@ def environment_of(instance: Instance) -> dict[str, str]:
     assert instance.agent_pid is not None, f"{instance.id} runs no agent"
     try:
         variables = Path(f"/proc/{instance.agent_pid}/environ").read_text().split("\0")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         raise AssertionError(f"{instance.id} runs no agent any more") from None
     return dict(variable.split("=", 1) for variable in variables if variable)

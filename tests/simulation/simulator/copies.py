@@ -14,14 +14,12 @@ import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import takewhile
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from tests.simulation.simulator.machines import Broken
 
 if TYPE_CHECKING:
     from tests.simulation.simulator.sim import Sim
-
-T = TypeVar("T")
 
 
 @contextmanager
@@ -40,7 +38,7 @@ def of_raft(sim: Sim) -> Iterator[None]:
         del sim.story[told:]
 
 
-def of_everything(sim: Sim, happen: Callable[[], T]) -> tuple[T, list[str]]:
+def of_everything[T](sim: Sim, happen: Callable[[], T]) -> tuple[T, list[str]]:
     """Return what `happen` returns in a forked process, and the timeline there. An exception becomes Broken."""
     reading, writing = os.pipe()
     child = _fork()
@@ -85,7 +83,7 @@ def _fork() -> int:
             gc.enable()
 
 
-def _outcome(sim: Sim, happen: Callable[[], T]) -> tuple[T | None, list[str], str]:
+def _outcome[T](sim: Sim, happen: Callable[[], T]) -> tuple[T | None, list[str], str]:
     told, found, error = len(sim.story), None, ""
     try:
         found = happen()

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import TypeVar
 
 import msgspec
 import urllib3
@@ -23,8 +22,6 @@ from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.limits import ETCD_METRICS, OverLimit
 from agent.system.http_request import fetch
-
-T = TypeVar("T")
 
 TIMEOUT_SECONDS = 5.0
 QUOTA = re.compile(rb"^etcd_server_quota_backend_bytes (\d+(?:\.\d+)?(?:e\+\d\d)?)$", re.MULTILINE)
@@ -71,7 +68,7 @@ def require_peer(url: PeerUrl, tls: TlsFiles | None, member: MemberId) -> None:
         raise Unavailable(UnknownReason.MALFORMED, f"a member of another cluster answers at {url}")
 
 
-def _read(url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
+def _read[T](url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
     """Fetch and parse one page. Translate HTTP, TLS and decoding errors into Unavailable."""
     secure = url.startswith("https://")
     if secure and tls is None:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from agent.cli.adopt.checks import member_pages
@@ -28,8 +28,6 @@ from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.settings.schema import Settings
 from agent.system.sockets import resolve
 from agent.wiring.tls_files import server_tls_files
-
-T = TypeVar("T")
 
 LOCAL_HOSTS = frozenset({"localhost", "127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104 - compared with, not bound to
 
@@ -186,7 +184,7 @@ def peer_tls_files(settings: Settings) -> TlsFiles | None:
     return None if files is None else TlsFiles(files.peer_ca, files.peer_cert, files.peer_key)
 
 
-def _with_retry(call: Callable[[], T]) -> T | Unknown:
+def _with_retry[T](call: Callable[[], T]) -> T | Unknown:
     """Return the call's result, or why it failed. So a call that returns nothing gives None for success.
 
     A transient failure is retried once, because one slow answer must not refuse an adoption.

@@ -121,7 +121,7 @@ class Group(models.FakeAutoScalingGroup):
         self._set_launch_configuration("", dict(specification), None)
         try:
             _ = self.template
-        except (InvalidLaunchTemplateVersionNotFound, ValueError):
+        except InvalidLaunchTemplateVersionNotFound, ValueError:
             self._set_launch_configuration("", former, None)
             raise ValidationError("The specified launch template version does not exist.") from None
         return former

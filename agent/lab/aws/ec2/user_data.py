@@ -26,7 +26,7 @@ def settings_in(user_data: object) -> dict[str, dict[str, Any]]:
         return {}
     try:
         script = base64.b64decode(str(user_data), validate=True).decode()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         script = str(user_data)
     found = WRITES_CONFIG.search(script)
     return tomllib.loads(found[2]) if found else {}

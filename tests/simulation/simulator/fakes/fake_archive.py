@@ -146,7 +146,7 @@ class SimChunks:
             return _archived(found)
         return Damaged(f"chunk {number} is damaged") if found.harm == "header" else found.chunk.header
 
-    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived, None, None]:
+    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived]:
         for number in numbers:
             self._read()
             found = self._archive.of(generation).get(number)

@@ -137,7 +137,7 @@ class SimEtcd(Fake):
         """Return the endpoints that accept a connection. Any failure looks like a closed port."""
         try:
             self.read()
-        except (Unavailable, Refused):
+        except Unavailable, Refused:
             return frozenset()
         there = {endpoint: self.sim.at(endpoint) for endpoint in endpoints}
         return frozenset(url for url, each in there.items() if each and each.running and each.reaches(self.machine))

@@ -508,7 +508,7 @@ class SimTaskRunner(Fake):
         self._put(manifest.name.manifest_key, manifest.to_json())
         return manifest
 
-    def _store_data(self, manifest: Manifest) -> Generator[float, None, None]:
+    def _store_data(self, manifest: Manifest) -> Generator[float]:
         name, sha256 = manifest.name, manifest.sha256
         yield self._pause()
         self._put(name.data_key, sha256)

@@ -57,7 +57,7 @@ def _snapshots(sim: Sim, record: GenerationRecord, lost: GenerationRecord) -> It
     for name in sim.snapshot_names():
         try:
             content = sim.contents[manifest_of(sim.objects[name.manifest_key][0]).sha256]
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             continue  # an upload is no backup, and without a manifest its content is not known
         if name.generation == lost.generation and not sim.archive_promises.is_too_late(name, record):
             yield Source(str(name), acknowledged(content), name in intact)
