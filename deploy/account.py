@@ -1,7 +1,5 @@
 """What an AWS account may launch in one region."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

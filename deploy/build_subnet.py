@@ -1,7 +1,5 @@
 """Checks that Packer can launch its instance in a subnet and reach it, and that the instance can download."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

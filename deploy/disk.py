@@ -1,7 +1,5 @@
 """Checks that this machine's disks have room for what a command downloads and builds."""
 
-from __future__ import annotations
-
 import shutil
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

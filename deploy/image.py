@@ -1,7 +1,5 @@
 """Checks this machine and the AWS account, and builds the AMI: for `deploy/image` and for the trial."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -4,8 +4,6 @@ EC2 does not know an image's operating system. So only an image that is evidentl
 packer/image/check-base decides on the build instance.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 The options, except --ssh-from, are kept in the same folder, and are the defaults of its next build.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Chooses the version of Debian that an image is built on."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

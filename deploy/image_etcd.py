@@ -3,8 +3,6 @@
 An image never gets another line than the folder's last one, unless the user names it.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 

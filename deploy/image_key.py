@@ -1,7 +1,5 @@
 """Checks that the image's encryption allows its sharing. EC2 would refuse that only after the build."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from deploy.image_options import FALSE

@@ -1,7 +1,5 @@
 """The options of `deploy/image`, which it keeps beside the image's ID, so that the next image is built alike."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Gets what an image installs: the agent's package, ready or built from this checkout, and etcd. It needs no AWS."""
 
-from __future__ import annotations
-
 import io
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Finds and runs the programs that do the work."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A small etcd cluster in its own network on AWS, to try out and remove: docs/get-started/aws-quickstart.md."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """The command `deploy/trial down`: it removes this checkout's trial, lists the account's, or removes a named one."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import shutil

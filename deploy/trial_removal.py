@@ -4,8 +4,6 @@ Each step looks up what is left, so a run that fails or is interrupted can be re
 The group goes first, because it would replace the instances. What `trial_search` finds the trial by goes last.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import time

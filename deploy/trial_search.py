@@ -1,7 +1,5 @@
 """Finds the trials of an account by their tag, without any state."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """This checkout's trial: its files in terraform-example/trial, and the Terraform that runs there."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

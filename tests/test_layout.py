@@ -1,7 +1,5 @@
 """No module of the tests imports a test file or a `conftest.py`. What tests share is in tests/kit/, or beside them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -3,8 +3,6 @@
 The table in the code is the only source; tests/delivery/test_terraform_policy.py fails where the template differs.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

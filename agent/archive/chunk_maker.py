@@ -20,8 +20,6 @@ first snapshot begins, on the agent that takes it. The archive is then up to dat
 Throughout, `at` is the wall time for a chunk's header.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from datetime import datetime
 

@@ -7,8 +7,6 @@ The check reads the header of the first chunk that a replay needs, and lists the
 deleted chunk, but not a damaged one.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 
 from agent.archive.search import chunk_with

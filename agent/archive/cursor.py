@@ -5,8 +5,6 @@ portions. The cursor hides where one chunk ends and the next begins. It also kee
 revision that etcd must have reached, and the reason why the entries ended early.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from agent.archive.search import chunk_with, needs_restore

@@ -8,8 +8,6 @@ back, and the cluster commits another write at index 99. If it then elects a lea
 archive's. Only entry 99 shows the rollback.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 

@@ -18,8 +18,6 @@ Expired chunks are listed down to the oldest, although that crosses all of S3's 
 at the first gap would leave the chunks before that gap for ever.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta

@@ -14,8 +14,6 @@ Throughout, `base` is the snapshot that a replay starts from, and `wanted` is th
 `index` is a raft index, and the `end` of a header or a manifest is the term and index of its last entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, replace

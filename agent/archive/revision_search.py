@@ -14,8 +14,6 @@ sends its entries in *steps*, which take milliseconds, and gets etcd's revision 
 So a wrong guess costs only time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 

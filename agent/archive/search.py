@@ -10,8 +10,6 @@ of them: up to 31 million a year. So a search starts at the newest end, reads he
 gap. It must list there, because nothing else tells a gap from the archive's start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime
 from itertools import chain, islice, takewhile, tee

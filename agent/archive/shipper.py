@@ -7,8 +7,6 @@ entries that its member has applied stay out of the archive. `chunk_maker.py` sa
 Throughout, `job` is the `Assignment` from the last round. `now` is the monotonic time at which the step began.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

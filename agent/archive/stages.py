@@ -6,8 +6,6 @@
 - A replay that cannot go on returns the result of its last good stage, and says why it stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial

@@ -10,8 +10,6 @@ Each doubt is resolved to the safe side:
 - A rule that cleans up counts only if it matches every object below the prefix.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """The CloudWatch client: sends the one metric that says whether the cluster needs an operator."""
 
-from __future__ import annotations
-
 from agent.aws.errors import ApiCall
 from agent.aws.session import Aws
 from agent.model.aws.alarm import DIMENSION, METRIC, NAMESPACE

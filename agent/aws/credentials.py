@@ -7,8 +7,6 @@
 - A command can ask whether the credentials are about to expire.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

@@ -15,8 +15,6 @@ partial answer, which is raised as `NoListing` so that no caller can take it for
 The groups are cached. So while nothing changes, reading the fleet takes one DescribeInstances call.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial

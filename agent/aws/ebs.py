@@ -5,8 +5,6 @@
 - A detachment is never forced. It names the instance, so it fails if the volume has passed to another instance.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from datetime import UTC

@@ -4,8 +4,6 @@
 changes to an instance: its protection, its health, and its start or reboot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from agent.aws.discovery import Discovery

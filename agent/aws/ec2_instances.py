@@ -10,8 +10,6 @@ fails while any zone is impaired. `one` and `outside_impaired_zones` pass the ID
 An *outsider* is an instance that EC2 describes, but that does not belong to the fleet.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime

@@ -5,8 +5,6 @@ registered may pass to another machine. Targets are registered without a port, s
 operator can deregister a target without knowing it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any

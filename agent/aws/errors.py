@@ -14,8 +14,6 @@ with their own credentials.
 Sources of the codes: S3 "Error Responses", EC2 "Error codes", Auto Scaling "Common errors", SSM "PutParameter".
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

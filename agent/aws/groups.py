@@ -1,7 +1,5 @@
 """Reads Auto Scaling groups: their settings, what they say about their instances, and which ones they terminated."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime

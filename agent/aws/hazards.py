@@ -6,8 +6,6 @@ application status checks need calls of their own. If such a call fails, only th
 does not support a call, the setting counts as not set (`_items`).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -9,8 +9,6 @@
 - Requests use no proxy, follow no redirect and are not retried. The next round is the retry.
 """
 
-from __future__ import annotations
-
 import reprlib
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta

@@ -12,8 +12,6 @@ state of everything that they refer to. A part that cannot be read is `Unknown`,
 - A dry run of RunInstances would show more, but the role would need the right to launch instances.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cache, partial
 from typing import Any, NamedTuple

@@ -11,8 +11,6 @@ The agent does not ask whether a hook waits right now. It calls each hook that i
 AWS returns for a hook that does not wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 

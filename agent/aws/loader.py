@@ -9,8 +9,6 @@ its loader by `LeanLoader`, which saves memory in four ways:
 - Each file is parsed once for all sessions of a process.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

@@ -6,8 +6,6 @@ marker. From these entries, `--as-of` works out what the bucket had at a past ti
 IAM: s3:ListBucketVersions, which an operator has and the instance role has not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any, NamedTuple

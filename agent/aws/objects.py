@@ -12,8 +12,6 @@ invalid.
 - An object is absent only if a listing lacks it. In a newly versioned bucket, S3 may answer 404 for one that exists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads paginated AWS responses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

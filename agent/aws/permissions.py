@@ -44,8 +44,6 @@ EC2:
   default only an operator has ReadTemplates. The Terraform module gives it to the role if its user asks for that.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace

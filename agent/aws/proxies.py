@@ -3,8 +3,6 @@
 A proxy would return the credentials of its own instance, or nothing. Calls to the AWS APIs still use the proxy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 

@@ -10,8 +10,6 @@ and passes both to `open_stream`, which yields a file-like `ReadAhead`.
 - IAM: s3:GetObject, and kms:Decrypt if the bucket uses a KMS key.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable, Iterator

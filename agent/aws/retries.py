@@ -12,8 +12,6 @@ An agent does not retry a timeout, because that has used up the call's time, and
 no next round, so it uses `CommandRetries`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 from functools import partial

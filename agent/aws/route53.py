@@ -9,8 +9,6 @@ There is one exception. An IPv4 cluster needs no AAAA record, so `records` ignor
 elsewhere. It is refused only when the agent has to publish an IPv6 address, in `upsert`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tells S3's time from the Date header of its last response, without a request of its own."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress

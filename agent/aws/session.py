@@ -16,8 +16,6 @@ arguments. Among them, `context` is a dict that passes from one event of a reque
   environment, IMDS at `AWS_EC2_METADATA_SERVICE_ENDPOINT`).
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from copy import copy

@@ -6,8 +6,6 @@ A cluster's groups have two tags that together identify it: `CLUSTER_TAG` with i
 of its objects. A cluster whose groups have only the first can be listed (`without_tags`), but not read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

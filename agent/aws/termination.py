@@ -1,7 +1,5 @@
 """The client with which an operator terminates one instance through its Auto Scaling group. No agent uses it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from itertools import islice
 

@@ -8,8 +8,6 @@ is remembered while the instance waits. A failed lookup must not fail the listin
 the next listings try again, up to `MAX_TRIES`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from contextlib import suppress

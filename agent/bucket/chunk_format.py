@@ -10,8 +10,6 @@ All numbers are 32-bit little-endian. The header has its own checksum, so a sear
 it without the entries. And `zstd -d` unpacks the entries of a chunk, because it skips the first frame.
 """
 
-from __future__ import annotations
-
 import struct
 
 import google_crc32c

@@ -10,8 +10,6 @@ A read returns `Damaged` for an invalid chunk, and `Archived` for one in a stora
 Those are facts about the chunk. A failed request says nothing about the chunk, and raises `CallError`.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence

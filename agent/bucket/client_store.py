@@ -5,8 +5,6 @@ A *place* is a client's name together with the machine that uses its certificate
 certificate. These records have nothing to do with a generation's record.
 """
 
-from __future__ import annotations
-
 from agent.aws.objects import Objects, StoredObject
 from agent.model.bucket.client_record import FOLDER, ClientPlace, ClientRecord, ClientRecords
 from agent.model.faults import Refused, Unavailable

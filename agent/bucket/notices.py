@@ -1,7 +1,5 @@
 """Reads and writes the notices of instances without a usable certificate (`agent.model.bucket.notice`)."""
 
-from __future__ import annotations
-
 from agent.aws.objects import Objects
 from agent.model.bucket.notice import LAPSES_AFTER, WITHDRAWN, Notice
 

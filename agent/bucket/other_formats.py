@@ -3,8 +3,6 @@
 For the backups of other tools, the refusal says how to get at the snapshot in them.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Iterator

@@ -18,8 +18,6 @@ Each block is a `PastListing`. Its `objects` are the chunks that existed at the 
 dates of its oldest chunks, deleted or not, and is None if the block was *unused*: it had no version or delete marker.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import datetime, timedelta

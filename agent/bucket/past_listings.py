@@ -16,8 +16,6 @@ archive early, and `--as-of` warns if chunks had already been deleted at the cho
 Memory use grows with the objects of that time, and with the seconds in which any were deleted, but not with versions.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future

@@ -5,8 +5,6 @@ listed whole when it is first read (`past_listings`). Only a generation's chunks
 avoid a listing of `log/` itself, which would read the versions of all chunks.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from contextlib import nullcontext

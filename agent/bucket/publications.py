@@ -4,8 +4,6 @@ The settings are a series of numbered entries, and only the entry with the highe
 `authorities`: the CAs by which a command verifies etcd. No agent acts on an entry.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from functools import partial

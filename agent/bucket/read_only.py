@@ -1,7 +1,5 @@
 """A cluster's objects for reading only, as when they are the source of a restore."""
 
-from __future__ import annotations
-
 from agent.aws.errors import ApiCall
 from agent.aws.objects import Objects
 from agent.model.faults import Refused

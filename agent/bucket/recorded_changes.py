@@ -6,8 +6,6 @@ a listing begins with the newest objects (`agent.model.bucket.recorded_changes`)
 A read is bounded in requests, bytes and time, however many objects there are. An invalid object hides no other.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

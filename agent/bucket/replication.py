@@ -4,8 +4,6 @@ It asks only the source bucket, which has a replication status for each object. 
 copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

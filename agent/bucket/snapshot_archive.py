@@ -6,8 +6,6 @@ the object counts as readable. An attempt to read it then gives S3's own error.
 IAM: s3:GetObject, which also covers HeadObject.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 

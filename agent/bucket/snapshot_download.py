@@ -12,8 +12,6 @@ iterator of pieces, so it is never whole in memory.
   `hint` says what to do.
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import zlib

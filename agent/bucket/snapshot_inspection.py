@@ -1,7 +1,5 @@
 """Downloads a snapshot to a temporary file to report what a cluster restored from it would contain."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable
 from dataclasses import replace

@@ -19,8 +19,6 @@ s3:ListBucket and s3:ListBucketMultipartUploads on the bucket. A KMS key needs k
 latter for multipart uploads too. An import needs s3:GetObject on the source file.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager

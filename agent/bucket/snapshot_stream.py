@@ -5,8 +5,6 @@ as a file, and uploads it. If the trailer is missing or wrong, `read` raises bef
 damaged snapshot's upload is never completed.
 """
 
-from __future__ import annotations
-
 import base64
 import zlib
 from collections import deque

@@ -4,8 +4,6 @@ Only uploads below the given prefix are touched. Ages use only S3's clock.
 IAM: s3:ListBucketMultipartUploads on the bucket, s3:AbortMultipartUpload on the objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads and appends to the ledgers of kept volumes (`agent.model.bucket.kept_volumes`)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

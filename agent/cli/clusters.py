@@ -4,8 +4,6 @@ The tags of the Auto Scaling groups name each cluster and its bucket. The bucket
 published, and with those the command asks the agents, as `status --cluster` does. An `Overview` is one cluster's line.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import resource

@@ -1,7 +1,5 @@
 """`etcd-asg-agent completion bash|zsh`: prints a script that completes commands, options, paths and runbook entries."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 from pathlib import Path

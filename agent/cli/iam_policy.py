@@ -5,8 +5,6 @@ keys, and the features that are on. `aws/permissions.py` makes the statements fr
 scope that is not enough for the holder, and shortens a policy that is too long for IAM.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 from typing import Any

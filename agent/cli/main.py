@@ -6,8 +6,6 @@ Only the module of the command that is run gets imported, so that `--help` and `
 `add_arguments(parser)` adds the options and sets `command`, the function that runs it and returns the exit code.
 """
 
-from __future__ import annotations
-
 import argparse
 import errno
 import gc

@@ -11,8 +11,6 @@ raises Unavailable, so that its exit code is 1. A quorum's list consists of `Mem
 `MemberEntry`s, which lack the client URLs.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -8,8 +8,6 @@ Both are printed from a `status`: the round as a JSON document, with the keys of
 objects, and an agent's answer has only JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 from collections.abc import Callable, Iterator, Mapping

@@ -4,8 +4,6 @@ An *entry* is one item directly in `quarantine/`, normally a folder with a fence
 without an agent, etcd or AWS. `delete` tries AWS only to name the account, and to record the deletion for `history`.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import textwrap

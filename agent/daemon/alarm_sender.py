@@ -5,8 +5,6 @@ One sender is enough. An agent that has sent the metric says so in its view, and
 which tests the permission and the route. A failure goes into the agent's view, so that `status` names it.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -4,8 +4,6 @@ It rotates etcd.log, and deletes the quarantined data that a rule has already ex
 its own thread, and neither a round nor a scrape waits for it.
 """
 
-from __future__ import annotations
-
 import shutil
 import threading
 from contextlib import suppress

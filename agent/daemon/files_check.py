@@ -6,8 +6,6 @@ The check takes seconds for each segment of the raft log, which is too long for 
 and the command asks again until the result is there.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import NamedTuple

@@ -7,8 +7,6 @@ The same thread also calls the *healing check*, which reads whether the groups c
 image, subnets, hooks and so on. That check has AWS calls and a schedule of its own (`healing_check.py`).
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Collection
 from dataclasses import dataclass

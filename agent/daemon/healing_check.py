@@ -6,8 +6,6 @@ operator is looking (`watched`). The last result is kept for `status`.
 A result (`Prerequisites`) has what AWS has answered. A *finding* is something in it that would hinder a replacement.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection, Mapping
 from datetime import datetime, timedelta

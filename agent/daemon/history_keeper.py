@@ -7,8 +7,6 @@ The keeper runs on a thread of its own, so no round or hook waits for it. The mo
 longer it pauses before the next upload. It also pauses after a failure. These pauses are the *pace*.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -6,8 +6,6 @@ A notice *lapses*: it is ignored from `LAPSES_AFTER` after its last write, so th
 So the poster writes it again while the fault lasts. When the fault ends, it *withdraws* the notice at once.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 They exist before IMDS has named the instance, so an agent that cannot reach IMDS can still say what it waits for.
 """
 
-from __future__ import annotations
-
 import faulthandler
 import os
 import signal

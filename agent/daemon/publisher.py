@@ -12,8 +12,6 @@ Each publication is a new numbered *entry* in the bucket, and the newest entry c
 the cluster's CAs (`authorities`), by which a command verifies etcd.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -11,8 +11,6 @@ A reason to avoid a member holds even if its etcd serves reads. For example, the
 instance is terminating, or new TLS connections to it fail.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field

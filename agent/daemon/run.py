@@ -3,8 +3,6 @@
 Stopping the agent never touches etcd or its membership. So the agent can be restarted or upgraded at any time.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from functools import partial

@@ -5,8 +5,6 @@ executes `ship_the_rest`, which sleeps until then, and ships the entries that we
 It is a thread, so that it begins at the stop signal, and the agent can limit its wait for it.
 """
 
-from __future__ import annotations
-
 import threading
 from datetime import timedelta
 from functools import partial

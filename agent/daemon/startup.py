@@ -1,7 +1,5 @@
 """The steps before the first round: warnings about the setup, the wait for IMDS, and the test of the bucket."""
 
-from __future__ import annotations
-
 import logging
 from datetime import timedelta
 

@@ -6,8 +6,6 @@ for the disk, each for longer than systemd waits for the agent. SIGKILL would th
 An exit in the middle of a round is safe, as a crash is: the next agent reads the outcome.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

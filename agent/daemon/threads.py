@@ -9,8 +9,6 @@ contributing/architecture.md lists their jobs.
 - `history`, `summary` and `last shipment` have work to finish at the end. The agent waits a few seconds for each.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ one has not been removed. That text decides nothing. It describes what the rules
 `agent.decide.volumes` wait for, and must be kept in step with them.
 """
 
-from __future__ import annotations
-
 from agent.decide.alerts.contradictions import INVALID_RECORD_ADVICE
 from agent.decide.shared.invalid_objects import alert_if_invalid
 from agent.decide.situation import Situation, do

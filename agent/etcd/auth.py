@@ -16,8 +16,6 @@ from `Tokens.metadata`. If the call fails, `Tokens.renew` logs in, and says whet
   etcd 0.1 s of CPU (bcrypt).
 """
 
-from __future__ import annotations
-
 import re
 import stat
 import threading

@@ -7,8 +7,6 @@ change, because gRPC reads those files only once for a channel.
 `lib` imports gRPC and python-etcd3 on first use. This file sets no deadlines and translates no errors of calls.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import threading

@@ -11,8 +11,6 @@ etcd's texts are from api/v3rpc/rpctypes/error.go (the same in 3.4, 3.5 and 3.6)
 with grpcio 1.85. `tests/etcd/test_client.py` provokes them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

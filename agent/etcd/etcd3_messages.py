@@ -7,8 +7,6 @@ But each old module contains its `.proto` file in compiled form, and today's pro
 builds new modules from those bytes, and puts them in place before python-etcd3 imports the old ones.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

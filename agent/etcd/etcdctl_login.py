@@ -5,8 +5,6 @@ client skips a login whose name or password is empty, and etcd then takes the us
 who wants to test a user's permissions would then act as root.
 """
 
-from __future__ import annotations
-
 import getpass
 import os
 from collections.abc import Callable, Mapping

@@ -7,8 +7,6 @@ etcd applies nothing while it hashes or counts. So scheduled snapshots get no fi
 whose scan would take long.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path

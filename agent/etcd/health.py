@@ -6,8 +6,6 @@ etcd's page passes for a voter that serves a linearizable read and has no CORRUP
 passes under NOSPACE. Without a quorum it does not answer. The Terraform module's load balancer asks the same page.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from datetime import timedelta

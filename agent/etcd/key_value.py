@@ -1,7 +1,5 @@
 """One version of a key, as etcd stores it in its database and sends it to clients (mvccpb.KeyValue)."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, NamedTuple
 

@@ -4,8 +4,6 @@ That import takes a quarter of the agent's start time, and an initial member has
 one. Import this module, not a name from it: importing a name loads the library at once.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING
 

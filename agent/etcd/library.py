@@ -4,8 +4,6 @@ gRPC's log is off unless the operator enables it, which must be settled before t
 lines to stderr per failed handshake, and the agent receives the same text as an error.
 """
 
-from __future__ import annotations
-
 import os
 
 from agent.etcd import wire_pb2 as wire

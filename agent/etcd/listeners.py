@@ -4,8 +4,6 @@ Callers use it to learn at which addresses an etcd or an agent may listen, befor
 endpoint that is left out may still run: a closed port and a connection that timed out are not told apart.
 """
 
-from __future__ import annotations
-
 import errno
 import selectors
 import socket

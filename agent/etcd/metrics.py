@@ -5,8 +5,6 @@ not. The functions that take `tls` can read the page from a member's client port
 URL without a path, except in `read_page`.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 

@@ -7,8 +7,6 @@ The request is gRPC's health check. It needs no login and no leader, and adds no
 Its HTTP/2 is written by hand, because gRPC's library does not tell a dropped connection from an unanswered one.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import ssl

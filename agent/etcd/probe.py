@@ -5,8 +5,6 @@ waits for each member to apply them. Each status gets the index that is *due* fr
 says whether the member has reached that index.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
 from time import perf_counter

@@ -6,8 +6,6 @@ numbers that those classes would be too slow. A caller names each field by its n
 The encoding is described at developers.google.com/protocol-buffers/docs/encoding.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 # The wire types, which are the lowest three bits of a field's tag. The other bits are the field's number.

@@ -1,7 +1,5 @@
 """Reads from etcd's metrics port how far its start has got."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 

@@ -4,8 +4,6 @@ A gRPC deadline covers a whole call, and a healthy snapshot may take an hour. A 
 call when one chunk takes too long. Time spent by the consumer does not count: a slow upload is not a slow etcd.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from datetime import timedelta

@@ -7,8 +7,6 @@ etcd outlives the agent, so a running etcd may have been started by an earlier a
 started with is therefore read from the environment of its process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads how much is used of the system's limits that a new connection to etcd can meet."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -6,8 +6,6 @@ cluster had already released, and etcd counts them against its quota.
 A failure only logs a warning. The tool writes a second file and renames it at the very end, so the data stays intact.
 """
 
-from __future__ import annotations
-
 import logging
 import shutil
 import tempfile

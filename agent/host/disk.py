@@ -30,8 +30,6 @@ that directory to `data/`.
   The other order would leave data without an identity file, which needs an operator.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

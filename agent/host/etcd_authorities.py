@@ -5,8 +5,6 @@ names, which a renewed or replaced CA often keeps. So the agent puts a digest of
 later agent can compare that with the present files, to see whether a restart is due.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 

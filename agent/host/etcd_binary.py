@@ -3,8 +3,6 @@
 Import no third-party library here: tools/choose_etcd checks an etcd with it before any library is installed.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -8,8 +8,6 @@ the data root in which the agent looks for the reason:
 - etcd.log (`etcd_log`) has etcd's whole output, with such a panic. It exists only if etcd runs without systemd.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -8,8 +8,6 @@ binary is replaced. All listeners bind the instance's own address: several membe
 not listen on an address that was not configured.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta

@@ -3,8 +3,6 @@
 etcd outlives the agent and keeps the file open for appending, so the file is copied and truncated, not renamed.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -8,8 +8,6 @@ copy. `restore_source` has the steps of a recovery, and a restore test calls the
 - All initial members of a generation restore the same bytes with the same cluster arguments, and so get the same data.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterable, Sequence

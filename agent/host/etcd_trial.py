@@ -10,8 +10,6 @@ start again. The commands `config` and `doctor` make one too. `extra` has the fl
 - A flag is blamed only if the same etcd starts without it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import select

@@ -11,8 +11,6 @@ proof, such as where its raft log ends. `agent.decide.volumes.copy_expiry` has a
   the files, outside the rounds. After a crash its next call finishes that, and so does any cleanup of scratch/.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import stat

@@ -3,8 +3,6 @@
 No decision reads it, so it may be lost or deleted at any time. It stays in place when the data moves to the quarantine.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The format of identity.json, which names the member that the data directory belongs to."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.model.bucket.generation import FIRST_GENERATION

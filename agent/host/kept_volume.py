@@ -5,8 +5,6 @@
   so the request means nothing to the next instance.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -13,8 +13,6 @@ These layouts do work, although the member's next data is on the data root's own
 Each round calls this module, so it only reads metadata. `doctor` calls `misplaced` too.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

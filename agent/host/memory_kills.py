@@ -1,7 +1,5 @@
 """Tells whether etcd was killed for lack of memory, by the kernel's count of such kills. It needs no privilege."""
 
-from __future__ import annotations
-
 import re
 import signal
 from contextlib import suppress

@@ -4,8 +4,6 @@ I/O priorities have no effect with the scheduler that Linux uses for EBS. A paus
 would collect the pages, and write them all at once.
 """
 
-from __future__ import annotations
-
 import os
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Lists and measures the contents of quarantine/. `agent.cli.quarantine` and `expiring_copies` delete from it."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

@@ -7,8 +7,6 @@ a copy in a working folder, so the member's own files are only read.
 Changes of the member list are not replayed, so it does not matter whether the member was a voter, a learner or removed.
 """
 
-from __future__ import annotations
-
 import fcntl
 import math
 import shutil

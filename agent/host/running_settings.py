@@ -4,8 +4,6 @@ etcd reads its flags only at its start, and outlives the agent that started it. 
 are compared: the others differ from start to start, or come from the operator's own unit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from agent.host.etcd_launch import OWN_GATES, EtcdSettings, settings_environment, variable

@@ -5,8 +5,6 @@ therefore has a unique name and is locked while in use. The kernel releases the 
 unlocked directory is abandoned and can be deleted.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

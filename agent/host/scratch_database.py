@@ -13,8 +13,6 @@ applies entries while later ones are still being downloaded, and the caller can 
 more. The agent waits whenever etcd lags behind, so etcd's memory does not grow with the length of the log.
 """
 
-from __future__ import annotations
-
 import secrets
 import shutil
 import tempfile

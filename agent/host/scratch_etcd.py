@@ -13,8 +13,6 @@ For both:
 - etcd exits at the end of the `with` block, or with the agent.
 """
 
-from __future__ import annotations
-
 import http.client
 import os
 import shutil

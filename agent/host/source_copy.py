@@ -1,7 +1,5 @@
 """Keeps a snapshot on this disk while it is uploaded, which saves its download. No failure here fails the upload."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import IO

@@ -9,8 +9,6 @@ address that is not local, raises `Refused`. The caller then has an unknown fact
 healthy.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """The interface for running etcd, implemented by `supervisor_process` and `supervisor_systemd`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import Protocol

@@ -10,8 +10,6 @@ when the last copy is closed, which is when etcd exits. Therefore:
 - A second etcd cannot start on the same data directory.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

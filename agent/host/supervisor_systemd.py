@@ -8,8 +8,6 @@
   asks /proc whether that process still runs. `start` and `stop` always ask systemd.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ etcd itself stores only the cluster's minor version. The version is taken from a
 start. It therefore covers an etcd that an earlier agent started, and never names one that failed to start.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -6,8 +6,6 @@ addresses on loopback, so an IPv6 lab needs a network namespace with a route for
 A lab owns a block by listening on its first address. The kernel arbitrates, and frees the block when the lab dies.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import random
 import socket

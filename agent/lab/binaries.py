@@ -3,8 +3,6 @@
 tools/choose_etcd imports this module before any library is installed.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

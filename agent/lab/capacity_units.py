@@ -1,7 +1,5 @@
 """The unit of a group's desired capacity: instances, weights, vCPUs or MiB of memory."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@
 - The daemon's state is never cached.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

@@ -21,8 +21,6 @@
 Errors are {"error": "one sentence"} with status 400.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

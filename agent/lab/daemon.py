@@ -9,8 +9,6 @@ One lock guards all EC2 and Auto Scaling state. A ticker thread calls `Cloud.set
 every exception.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

@@ -1,7 +1,5 @@
 """A cluster of static members on a lab's servers, for `adopt` to take over."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from itertools import cycle

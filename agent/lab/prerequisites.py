@@ -1,7 +1,5 @@
 """Checks that this computer can run a lab, before anything is fetched or started."""
 
-from __future__ import annotations
-
 import sys
 from importlib.util import find_spec
 

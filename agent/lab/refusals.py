@@ -7,8 +7,6 @@ To add one, add an entry to `SWITCHES`. If it answers a request in place of moto
 `aws/refusals/ec2.py`.
 """
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

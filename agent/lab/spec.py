@@ -3,8 +3,6 @@
 Durations are in seconds, and their names end in `_s`. Every field has a default that suits a laptop.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

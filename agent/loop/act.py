@@ -13,8 +13,6 @@ The action has passed its safety check, so nothing is decided here. The result i
 No action is repeated here. The next round observes what happened, with the same code as after a restart of the agent.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import assert_never
 

@@ -7,8 +7,6 @@ To add a read, give its fact a field in the Observation, and add a row whose `re
 at an interval belongs in `agent.loop.facts` instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ as a parser that fails on a strange answer. It would end the round before any ru
 So the loop reads through the proxies of this module, and the rules treat such a fact like any other failed read.
 """
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 from typing import Any
 

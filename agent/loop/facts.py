@@ -10,8 +10,6 @@ step if it is read before the first generation, if another read depends on it, o
 it is read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta

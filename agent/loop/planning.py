@@ -7,8 +7,6 @@ A round reads at three points:
     the groups         read out of turn, if either point calls for that; the plan then begins again from the first
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial

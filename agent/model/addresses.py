@@ -16,8 +16,6 @@ ipv4, ipv6    any                   only the other one   no address
 A new setting applies from etcd's next start. While etcd runs, its data's family stays in use.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

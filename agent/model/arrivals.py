@@ -9,8 +9,6 @@ sentences. No other module may read one.
 - A field that is present is left alone. So is JSON of an unexpected shape: the caller's conversion rejects it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -10,8 +10,6 @@ A subject has one of three forms:
 The text is only for the operator. What code needs to know of a change is in its other fields.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum

@@ -8,8 +8,6 @@ only words. A constant cannot have them, so build a command where its message is
 others must not have them: `--set` and `--profile` are one operator's.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -5,8 +5,6 @@ so that a bug in one step does not end the agent. Commands, the simulation and t
 fail on every bug.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
 

@@ -12,8 +12,6 @@ optional field first:
     a value        True    False   False
 """
 
-from __future__ import annotations
-
 import json
 import re
 import reprlib

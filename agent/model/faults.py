@@ -10,8 +10,6 @@ The clients translate every foreign error (botocore, grpc, OSError, JSON) into o
 not a client error: the rules detect them and choose `AlertOperator`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from agent.model.known import Denial, Unknown, UnknownReason

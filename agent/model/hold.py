@@ -4,8 +4,6 @@ A command writes `hold.json` to the bucket, and the agents read the tag from AWS
 that is not understood counts as a hold too: a malformed document, or any tag value that is not in `OFF_VALUES`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Identifiers of etcd, raft and AWS. Each has its own type, so that they cannot be mixed up."""
 
-from __future__ import annotations
-
 from typing import NewType, Self
 
 from agent.model.addresses import canonical_url

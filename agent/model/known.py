@@ -4,8 +4,6 @@ A failed read is always an `Unknown`, never an empty list, None or False. Fields
 `T | Unknown`, so the type checker makes every reader handle that case.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NoReturn

@@ -1,7 +1,5 @@
 """Size and depth limits on what the agent reads and stores. contributing/bounds.md lists them all."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 KIB = 1 << 10

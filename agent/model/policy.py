@@ -3,8 +3,6 @@
 `agent.settings.policy` builds the Policy from the operator's settings, whose values replace the defaults here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import timedelta

@@ -4,8 +4,6 @@
 joining and healing beside it, because a replacement that stayed out would cost the cluster a voter.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """The record of one round: what it observed, decided and did."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import timedelta
 

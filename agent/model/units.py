@@ -4,8 +4,6 @@ A printed duration, size or time is also a valid value of an option or a setting
 JSON, metrics and stored documents have formats of their own.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 

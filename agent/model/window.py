@@ -6,8 +6,6 @@
 A window includes its start, but not its end. An end before the start lies in the next day or week.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

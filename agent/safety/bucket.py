@@ -1,7 +1,5 @@
 """The safety check for a bucket that ignores conditional writes. Records, claims and the ledger all rely on them."""
 
-from __future__ import annotations
-
 from agent.model.decision import actions
 from agent.model.host.disk import Stage
 from agent.model.memory import Memory

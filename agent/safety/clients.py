@@ -4,8 +4,6 @@ The leader's agent publishes the voters' addresses in Route 53. Each agent adds 
 the load balancers, and takes it out again. A mistake here loses no data, but can leave the clients without a member.
 """
 
-from __future__ import annotations
-
 from agent.model.addresses import url_host
 from agent.model.aws.dns import RecordSet, RecordType
 from agent.model.decision.actions import DeregisterTarget, RegisterTarget

@@ -4,8 +4,6 @@ Either action may be taken by another member's agent, because the agent beside a
 The mark is the more dangerous one, because the group then terminates that instance.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.decision.actions import MarkUnhealthy, MoveLeader

@@ -4,8 +4,6 @@ A bucket without a record does not prove a first start. It may have been emptied
 one. A new, empty cluster would then hide the real data. So this check looks for every other sign of a cluster.
 """
 
-from __future__ import annotations
-
 from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.bucket.generation import FiledReport, ReportedData

@@ -1,7 +1,5 @@
 """The safety check for writing a generation record: the first, or the successor of a lost one."""
 
-from __future__ import annotations
-
 from agent.model.decision.actions import CreateGeneration
 from agent.model.known import Unknown
 from agent.model.memory import Memory

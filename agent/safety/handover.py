@@ -12,8 +12,6 @@ That is safe for the actions that a hold suspends: the entry is read together wi
 those actions until the hold is known.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from agent.model.bucket.generation import GenerationRecord

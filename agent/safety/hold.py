@@ -7,8 +7,6 @@ passes the actions of `ALLOWED_ON_HOLD` and `_preserves_state`, so a new kind of
 cluster commits no more writes. The last two functions are about that hold.
 """
 
-from __future__ import annotations
-
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision import actions

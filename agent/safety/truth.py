@@ -8,8 +8,6 @@ Python's `not`, `and`, `or`, `if` and `all` raise a TypeError, so that an unknow
 To get a bool, ask for `proven` or `disproven`. A check that goes on without a fact says so: `not condition.proven`.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ An etcd must not run on data of a newer minor version. The checks of a join and 
 that would happen. Only minor versions are compared, such as 3.5 and 3.6, and never patch releases.
 """
 
-from __future__ import annotations
-
 from agent.model.etcd.cluster import Member
 from agent.model.etcd.versions import number_of
 from agent.model.observation import Observation

@@ -1,7 +1,5 @@
 """Safety checks for upkeep: deleting snapshots, compaction, defragmentation, alarms and certificates."""
 
-from __future__ import annotations
-
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.decision.tasks import Defragment

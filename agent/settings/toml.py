@@ -4,8 +4,6 @@
 the nesting. `NESTING`, `SETTINGS_FILE` and `SETTINGS_KEYS` are those limits, and `.most` is a limit's number.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

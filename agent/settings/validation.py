@@ -4,8 +4,6 @@ Each conflict blames one setting, and says what that setting has and what was ex
 `conflicts` even if some values were invalid, and drops a conflict whose blamed setting has a problem already.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Finds how clients reach the cluster, for the row `endpoint` of `status`."""
 
-from __future__ import annotations
-
 from agent.summary.evidence import Evidence
 from agent.summary.values import Access
 

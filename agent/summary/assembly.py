@@ -12,8 +12,6 @@ The `Evidence` has four main parts:
 - `facts` are the last known state of EC2, the groups and the bucket. A fact that is None has never been read.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace

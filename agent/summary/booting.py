@@ -10,8 +10,6 @@ An instance boots until its agent answers. Three things show that a boot has beg
 Any other boot gets `BOOTS_WITHIN`. After that, the instance gets the same advice as any other that is silent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 

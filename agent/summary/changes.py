@@ -15,8 +15,6 @@ and `Change.aspect` the word after it. A *setback* is a change that `problems/re
 failure, such as an exit of etcd.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta

@@ -8,8 +8,6 @@ The answers go into an `Evidence`, which offers the views in three degrees of fr
 - `recent_views` has only the views of the last `RECENT`. Use it where an outdated finding would mislead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta

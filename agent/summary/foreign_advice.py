@@ -8,8 +8,6 @@ A script may run the commands in the summary's advice, so two dangers are kept f
   command or terminate an instance without a condition.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

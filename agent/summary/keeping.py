@@ -17,8 +17,6 @@ ends while its uploads fail. It then uploads without a pause, unless it has made
 So an agent uploads fewer than 300 times a day while etcd crashes all day. A cent buys 2,000 uploads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

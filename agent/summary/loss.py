@@ -11,8 +11,6 @@ working voters that reach the quorum count. Those of them that know the highest 
 moment behind the members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

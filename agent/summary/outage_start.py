@@ -4,8 +4,6 @@ Each agent knows only since when it has had no quorum itself, and that time begi
 agents pass the earliest time on: in their views, and from one summary to the next.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 

@@ -12,8 +12,6 @@ previous summary. A problem is *open* if its last line in that history is not it
 So an agent that restarts, or takes another one's place, repeats no beginning, and can record the end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta

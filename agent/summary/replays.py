@@ -4,8 +4,6 @@ A recovery notes in the new record's `provenance` why writes may have been lost.
 sentences to the operator.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from agent.model.bucket.generation import GenerationRecord

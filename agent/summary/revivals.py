@@ -10,8 +10,6 @@ An *attempt* is the one start or reboot that the agents give an instance (`agent
 All of that comes from `Facts.revivals`. Without that fact, nothing is claimed of the agents.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from datetime import timedelta
 

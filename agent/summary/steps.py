@@ -4,8 +4,6 @@ A step only tells the operator what to do: nothing here acts. Its `effect` says 
 is a condition that the operator must judge first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from datetime import timedelta

@@ -5,8 +5,6 @@ version on another instance. So each member's last known versions are kept, and 
 members that it has joined.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

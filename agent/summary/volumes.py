@@ -10,8 +10,6 @@ different instances for one volume:
 In this module, `serves` means that the cluster has a leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -8,8 +8,6 @@ The agents of a working cluster write no report. So these facts can show that th
 is one. The health is therefore "no quorum" or "unknown".
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

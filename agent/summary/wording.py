@@ -7,8 +7,6 @@ A row may warn of something that is no problem, or not yet. The second line then
 cannot disagree (`without_problems`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Reads files and streams up to a size limit."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -9,8 +9,6 @@ The command also inherits the thread's priority. It does not inherit the agent's
 works on a copy, so it is the first process to be killed.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -1,7 +1,5 @@
 """The source of time and randomness for the rounds. The rules receive times, durations, nonces and jitter as values."""
 
-from __future__ import annotations
-
 import random
 import secrets
 import threading

@@ -5,8 +5,6 @@ when syncing the directory fails after a rename. The caller must then read the s
 translation (`refusing`, `refused`, `explained`) for their own OS errors too.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator

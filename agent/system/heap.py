@@ -12,8 +12,6 @@ The trim and mmap thresholds keep their defaults. Raising them saved a third of 
 compression, but almost nothing over a whole upload, and cost up to 70 MB.
 """
 
-from __future__ import annotations
-
 import ctypes
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

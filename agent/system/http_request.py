@@ -1,7 +1,5 @@
 """Makes one HTTP request, with limits on the response's size and duration."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from time import perf_counter
 

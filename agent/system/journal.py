@@ -4,8 +4,6 @@ An event is either delivered whole, or `send` returns False. A slow or restartin
 briefly. No library is used, because the protocol is this small and the maintained libraries need libsystemd.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -8,8 +8,6 @@ then refuses every link there, for each thread and child process, so no code has
 privileges instead would keep the command from the operator's own files and credentials.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

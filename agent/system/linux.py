@@ -5,8 +5,6 @@ conda-forge's. So each function uses Python's own call if there is one, and else
 The functions raise OSError, unless they say otherwise.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

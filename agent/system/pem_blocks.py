@@ -4,8 +4,6 @@ Go silently skips a block unless its BEGIN and its END each have a line of their
 OpenSSL accepts more, such as a byte order mark. So etcd may lack a CA of a file that passes `openssl verify`.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import textwrap

@@ -1,7 +1,5 @@
 """Runs another program for its output."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path

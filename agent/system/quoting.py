@@ -1,7 +1,5 @@
 """Shows arbitrary bytes, such as a key or a value. `quoted` never gives different bytes the same look."""
 
-from __future__ import annotations
-
 import base64
 import re
 import shlex

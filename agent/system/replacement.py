@@ -1,7 +1,5 @@
 """Replaces this process with another program, which keeps its ID, its streams and its terminal."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ It compares the disks behind the mounts, so another partition of the root disk c
 table gives the device of the directory and that of `/`, and sysfs gives the whole disks behind each device.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ have none to the IPv4 address of IMDS. But botocore uses IPv4 for IMDS by defaul
 IPv6 address. `botocore_environment` then selects the IPv6 address of IMDS, and the dual-stack endpoints of AWS.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network

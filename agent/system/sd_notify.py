@@ -5,8 +5,6 @@
   makes that progress. A timer would go on reporting while the loop is stuck.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Mapping

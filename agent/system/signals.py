@@ -10,8 +10,6 @@ that it lists in `instead_of`, and restores them when its block ends:
 No list has `SIG_IGN`, so an ignored signal, such as SIGHUP under `nohup`, stays ignored.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading

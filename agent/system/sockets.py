@@ -3,8 +3,6 @@
 Commands use it to see which process listens on a port, and which clients are connected to a member.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import struct

@@ -3,8 +3,6 @@
 Python's own choice is /tmp, which is memory on current systems. So pass `path()` to each function of `tempfile`.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

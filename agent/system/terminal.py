@@ -5,8 +5,6 @@ screen. `escaping` filters both output streams, so that no command can forget to
 So use `one_line` for untrusted text within a line, or the text could add lines that look like the command's own.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import unicodedata

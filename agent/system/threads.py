@@ -1,7 +1,5 @@
 """Runs a call on a daemon thread. An executor's threads would delay the exit until the call has ended."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future

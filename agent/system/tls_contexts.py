@@ -1,7 +1,5 @@
 """Makes TLS contexts that accept the same files and certificates as etcd. Each function may raise OSError."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Files that end with the process, for a library or a program that takes a key only by its path."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys

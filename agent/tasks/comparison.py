@@ -3,8 +3,6 @@
 A member whose data differs from the majority's must not become a backup, nor the reference of a restore test.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """The fixed facts that every task needs. The agent builds them once, and so does a command that runs a task."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from agent.model.ids import ClientUrl, InstanceId

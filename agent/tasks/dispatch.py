@@ -10,8 +10,6 @@ directory of it.
 - An operator's command may run at the same time as the agent, so each working folder in `scratch/` is locked.
 """
 
-from __future__ import annotations
-
 import logging
 from datetime import timedelta
 from pathlib import Path

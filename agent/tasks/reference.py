@@ -6,8 +6,6 @@ That member is the reference. It only streams its database, as for a snapshot. T
 - A member that differs from the majority. It would fail the test of every valid snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from contextlib import closing
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A step may fail because of the snapshot, or because of this instance: its etcd, 
 does not tell which. So `fault_of_instance` repeats the steps on an empty database, which is known to be valid.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path

@@ -8,8 +8,6 @@ in *stages*. Each stage is one run of a temporary etcd. A stage works on a copy 
 undone, or else *in place*, which saves the space for that copy.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

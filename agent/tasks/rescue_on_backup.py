@@ -6,8 +6,6 @@ has checksums, and supplies the rest. So the result has every write that the mem
 By raft's log matching, the log continues a backup of the same cluster if it has that backup's last entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -22,8 +22,6 @@ A test ends in one of four ways:
 The first three are stored in the bucket, for all agents.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager

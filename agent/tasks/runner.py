@@ -4,8 +4,6 @@ One task runs at a time, with one exception: a restore test is long and never ur
 it runs. Threads are daemons, so an exiting agent does not wait for them. The next agent reuses or redoes their work.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import subprocess

@@ -6,8 +6,6 @@ if the running etcd has applied its whole raft log.
 The member's data directory is only read. `rescue` replays the log on a copy of the database.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Iterator, Sequence

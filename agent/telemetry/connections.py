@@ -13,8 +13,6 @@ The standard library's servers do not fit: http.server needs a thread for each c
 for each TLS connection.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import selectors

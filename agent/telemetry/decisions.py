@@ -7,8 +7,6 @@ whether an event begins a series, and `lasted` how old its series is. Both calls
 series going.
 """
 
-from __future__ import annotations
-
 import logging
 from datetime import datetime, timedelta
 from typing import Any

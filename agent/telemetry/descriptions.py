@@ -4,8 +4,6 @@ Plain values are those that JSON can hold, as `plain` returns them. A fact that 
 `{"unknown": …}` with its reason, so that it differs from None, which means that the object does not exist.
 """
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Logs a member whose data differs from the majority's: one line when that is found, and one when it ends."""
 
-from __future__ import annotations
-
 import logging
 
 from agent.model.ids import MemberId

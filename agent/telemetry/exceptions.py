@@ -1,7 +1,5 @@
 """Counts unexpected exceptions. Logs each distinct exception, and each client or library warning, once an hour."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import traceback

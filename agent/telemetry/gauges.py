@@ -15,8 +15,6 @@ defined above them, see the help text of its row.
 a quorum has confirmed it. `observed.answers.of` has the answer of each member that this round has asked.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping

@@ -9,8 +9,6 @@ An outage has three stages:
    logged once more, and is over only after `STEADY_READS` good reads. So a flapping service does not fill the log.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field

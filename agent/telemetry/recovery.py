@@ -5,8 +5,6 @@ the proof itself. The proof rests on the agents' reports, in which each says wha
 leader (`sight`).
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

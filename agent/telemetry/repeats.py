@@ -1,7 +1,5 @@
 """Distinguishes a new event from a repetition of an ongoing one."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass
 from datetime import datetime, timedelta

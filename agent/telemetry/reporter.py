@@ -13,8 +13,6 @@ Other threads also ask about the last round: the HTTP server calls `status`, the
 `ready`, and the checks of AWS `groups`.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace

@@ -6,8 +6,6 @@ and parses them into markdown-it's tokens. This module adapts the links in those
 A page needs no script, image or style sheet. A route only selects one of the installed files; it never becomes a path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 from html import escape

@@ -3,8 +3,6 @@
 A wheel and the packages have a copy in `agent/docs`. A clone has only `docs/`.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from functools import cache

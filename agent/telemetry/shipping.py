@@ -4,8 +4,6 @@ The shipper makes a step about every second, so a line for each step would flood
 into a series, which ends once the state has not occurred for a given time. The states OFF and WAITING are not logged.
 """
 
-from __future__ import annotations
-
 import logging
 from datetime import datetime, timedelta
 

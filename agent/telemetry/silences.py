@@ -5,8 +5,6 @@ lines. A member that keeps changing between silence and answers *flaps*. Its sec
 steadily, so that it does not get two lines for each change.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Logs certificates that expire soon and handshakes that fail, once each."""
 
-from __future__ import annotations
-
 import logging
 
 from agent.model.host.tls import CertificateInUse, Port

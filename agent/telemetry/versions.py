@@ -1,7 +1,5 @@
 """The notes on etcd's version in `status`: advice, unsupported flags, and the version that a recovery needs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.model.commands import advised

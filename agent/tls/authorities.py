@@ -23,8 +23,6 @@ parameter, and decrypt with its KMS key, can act as the CA. Only the CAs that ar
 key of an old one may be gone.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

@@ -16,8 +16,6 @@ volume. A data volume of release 0.2.0 may still have its sets there.
   fails and the client reconnects. The previous set is kept, for a process that has just resolved the link.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

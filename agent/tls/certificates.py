@@ -12,8 +12,6 @@ both kinds must trust each other.
 Keys are generated locally, are readable only by their owner and never leave the instance.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 The agent uses the result to warn before a certificate expires, and to explain a handshake that fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 from pathlib import Path

@@ -6,8 +6,6 @@ CertificateRequest, unencrypted and before the client sends a certificate (RFC 5
 The agent abandons the handshake there. No secret is needed or sent.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ unavailable server, just like a member that is down, which is no reason not to j
 itself, on the member's client port. No request is sent.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import ssl

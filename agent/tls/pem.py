@@ -1,7 +1,5 @@
 """Reads the certificates in a PEM file as text. It does not import `cryptography`, which costs much memory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.model.faults import Refused

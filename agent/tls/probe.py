@@ -11,8 +11,6 @@ The probe answers three questions for the rounds:
   etcd reads its bundles only at its start, but its own certificate and key for each new connection.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from contextlib import suppress

@@ -8,8 +8,6 @@ the oldest CA that is still trusted: by the CA's number, or by the time of issue
 An `Issuer` has both for a CA: its `number`, and `since`, before which it has issued no certificate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 

@@ -13,8 +13,6 @@ etcd's requirements (`listener_tls.go` in its client/pkg/transport; `crypto/x509
 - With authentication on, the gateway refuses a client certificate that has a CN. Its clients log in with a password.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

@@ -8,8 +8,6 @@ An instance may have an address in both families. `AddressedCloud.others` rememb
 prevents a second cluster from being formed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Counts the calls to AWS and etcd, for the metrics."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from agent.aws.session import OnCall

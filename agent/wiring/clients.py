@@ -10,8 +10,6 @@ Two tests of the machine occur, and neither sends a request. `may_be_ec2` says t
 `may_be_an_instance` also requires that no cluster was named, so that this machine may be one of the cluster's.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from copy import copy

@@ -4,8 +4,6 @@ etcd can know a client as a user in two ways: by the common name of its certific
 An agent may have either, both or neither. This module only finds the users' names. It does not try them on etcd.
 """
 
-from __future__ import annotations
-
 from agent.etcd.auth import Login
 from agent.etcd.channels import TlsFiles
 from agent.model.etcd.credentials import AgentAuth, Credentials

@@ -4,8 +4,6 @@ They show ahead of time whether this instance could restore a snapshot. Only run
 can bump revisions. Rounds call `read`, so that answer is cached until the tool's file changes.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterable
 from contextlib import suppress

@@ -7,8 +7,6 @@ threads use *background sessions* instead. Each has its own budget of retries fo
 use up the loop's. That is why some of `Wiring`'s clients of the bucket are overridden here.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from functools import cached_property, partial

@@ -1,7 +1,5 @@
 """Derives from the settings how etcd runs on this machine, and at which address."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import urlsplit

@@ -6,8 +6,6 @@ bucket, and `choose` picks one. `with_bucket_owner` says which account must own 
 Two kinds of owner occur: `Owner` is a cluster's name with its bucket and prefix, and `bucket_owner` an AWS account.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Sequence

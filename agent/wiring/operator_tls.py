@@ -6,8 +6,6 @@ names the user root, so it works with authentication on. With `tls.mode = "files
 Nothing is read or refused before the first connection, because many commands work without etcd.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from datetime import datetime, timedelta

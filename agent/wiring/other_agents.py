@@ -9,8 +9,6 @@ and a response can only cause an alert, or decide on a wait. An agent whose resp
 `status_client` reads the same routes for the commands and the summary, and with `http.tls` verifies the CA.
 """
 
-from __future__ import annotations
-
 import http.client
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Tells without the network whether a command may be running on an instance of its cluster."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping

@@ -7,8 +7,6 @@ A *fault* is a sentence that says what a new instance would fail on, or "" if no
 neither, its function raises, and `read_prerequisites` makes that part Unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Finds the region, and opens the session with AWS."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

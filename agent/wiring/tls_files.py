@@ -6,8 +6,6 @@ With `tls.mode = "ca"` the agent issues them, and with "files" the operator prov
 `agent.tls` is imported only where it is needed, because its signing library costs memory.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -9,8 +9,6 @@ GOPROXY names your own proxy, as does the setting of an installed Go.
 Like deploy/, this runs with Python 3.9, on Linux and macOS.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import gzip

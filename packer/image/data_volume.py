@@ -14,8 +14,6 @@ volume must instead have been created by `volumes attach`, and have no entry in 
 This script uses only the standard library; the agent's command `new-volume` queries EC2.
 """
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import math

@@ -5,8 +5,6 @@ Two images with equal manifests are identical. The manifest omits times and the 
 state or are recreated at boot.
 """
 
-from __future__ import annotations
-
 import grp
 import hashlib
 import os

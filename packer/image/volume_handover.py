@@ -7,8 +7,6 @@
 - Every step can be repeated, because etcd-volume-handover.service retries after a failure.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

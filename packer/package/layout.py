@@ -4,8 +4,6 @@ layout.py copy FOLDER PATH...   copies files and folders, each with its path
 layout.py links                 prints the manual's short paths, as entries for nfpm.yaml
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

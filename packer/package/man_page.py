@@ -1,7 +1,5 @@
 """Prints the man page, made from the parser of the command line. `build` runs it."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

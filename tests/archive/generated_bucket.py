@@ -1,7 +1,5 @@
 """A bucket with a generated year of writes, as a retention policy has left it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """The default retention reaches back five days, and costs the requests that the manual states."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """A replay and a rescue have the cluster's data after a transaction with a failing read, on real etcd."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A generation without a snapshot, on real etcd: a replay on its start equals the cluster, byte for byte."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """How many stages and steps a replay to a revision takes, by the kind of workload and the quality of the headers."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The searches cross delete markers only to prove that no earlier chunk exists, and miss no chunk behind a gap."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Shipping and replaying against real etcd and moto's S3: a replay equals the cluster, byte for byte."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The shipment with which a stopping agent ends, against real etcd and moto's S3."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """An archive of any length in a versioned bucket, which counts the delete markers that each listing crosses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

@@ -7,8 +7,6 @@ The pages have 4 KiB. With `-p 65536`, qemu maps only the present length of a fi
 grows.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """A cluster moves from amd64 to arm64, and each processor recovers it from the backups of the other."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Creates instances, target groups and hosted zones in moto."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from uuid import uuid4
 

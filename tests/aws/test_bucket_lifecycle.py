@@ -1,7 +1,5 @@
 """Which lifecycle rules a running agent warns of, and which only `doctor` reports."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Credentials that end, from each kind of provider: the error, and what is known beforehand."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The EBS client and the `volumes` commands against moto and the lab's IMDS, and the note for the next boot."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """The EC2 and Auto Scaling client against moto: what only AWS's API can show. The rest is in `test_parity_cloud`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """The EC2 client and the simulated cloud behave alike in everything that decisions depend on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The Elastic Load Balancing client against moto: it registers and deregisters this instance, and no other."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.aws.elbv2 import Elbv2

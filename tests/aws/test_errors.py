@@ -1,7 +1,5 @@
 """The advice after a denial names the policy at fault, which need not be the instance role's."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from email.utils import format_datetime
 

@@ -3,8 +3,6 @@
 moto lacks most of these calls and fields, so the gateway gives the answers.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The IMDS client against the lab's IMDS on loopback. No test connects to the link-local address."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 from ipaddress import IPv4Network, IPv6Network

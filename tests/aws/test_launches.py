@@ -1,7 +1,5 @@
 """Reading how a group would launch its next instance, from moto."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.aws.launches import NOT_PERMITTED, launches_of

@@ -1,7 +1,5 @@
 """The lean loader gives botocore what its own loader would, but for the documentation."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The printed policies against AWS's reference. tests/delivery/test_terraform_iam.py has the modules' own."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

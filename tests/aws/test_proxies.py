@@ -1,7 +1,5 @@
 """Which hosts botocore reaches without the proxy. Nothing is sent."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

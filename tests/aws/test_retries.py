@@ -1,7 +1,5 @@
 """Which requests are retried, how often and for how long. Only the pauses advance the clock."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.aws.ec2_instances import Instances

@@ -1,7 +1,5 @@
 """The Route 53 client against moto: it reads and writes the cluster's records, and no others."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The agent's descriptions of AWS services are subsets of botocore's."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator, Mapping

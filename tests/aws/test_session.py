@@ -1,7 +1,5 @@
 """Credentials that arrive late, and TLS that breaks during an answer: both are transient failures."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The clients of Route 53, Elastic Load Balancing and IMDS behave like their simulated counterparts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """Each read of the bucket's client, by name."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from agent.interfaces import Bucket

@@ -1,7 +1,5 @@
 """The chunks of the log archive: their format, and their objects in moto's S3."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`S3ChunkStore` and the simulated chunk store behave alike."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """The entries of a handover in moto's S3."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.aws.objects import Objects

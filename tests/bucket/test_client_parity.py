@@ -1,7 +1,5 @@
 """The bucket client behaves alike on moto and on the simulated S3, in everything that decisions depend on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

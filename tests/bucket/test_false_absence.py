@@ -1,7 +1,5 @@
 """S3 may answer 404 for an object that exists, in the first minutes of a bucket's versioning."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.aws.objects import Objects

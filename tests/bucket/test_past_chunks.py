@@ -1,7 +1,5 @@
 """A long log archive as of a time: what is found, and how many pages that takes. Times are seconds since chunk 0."""
 
-from __future__ import annotations
-
 import io
 import sys
 from bisect import bisect_left, bisect_right

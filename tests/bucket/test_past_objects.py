@@ -1,7 +1,5 @@
 """The bucket as of a time. moto cannot date an object, so the gateway answers the listings with chosen dates."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

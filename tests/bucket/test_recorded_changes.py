@@ -1,7 +1,5 @@
 """Reading the recorded changes is bounded, and an odd object hides no other. Against moto."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from itertools import count
 from types import SimpleNamespace

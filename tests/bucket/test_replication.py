@@ -1,7 +1,5 @@
 """What the client reads of a bucket's replication in moto's S3. The lab adds the statuses, which moto lacks."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.aws.objects import Objects

@@ -1,7 +1,5 @@
 """The age of a listed snapshot. A sound one that becomes younger counts as overwritten."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Snapshot transfers against moto's S3: no manifest without verified data, and no leftovers after a failure."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import gzip

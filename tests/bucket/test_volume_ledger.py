@@ -1,7 +1,5 @@
 """The ledger of kept volumes in moto's S3, and the two files that the agent shares with the privileged units."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A few real chaos runs, and proof that the outside judge finds violations in them. `make chaos` runs every case."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The checker, by values: histories that must be accepted, and one wrong thing in each that must be refused."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The outside judge on small histories: what it must accept, and which violation it must name."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import replace

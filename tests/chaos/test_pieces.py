@@ -1,7 +1,5 @@
 """The pieces around the checker: what is drawn at random, the late relay, the document, clients that speak TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import threading

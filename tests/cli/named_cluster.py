@@ -1,7 +1,5 @@
 """A cluster that is known only by its name: one real etcd on loopback, whose instance and settings are in moto."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """A machine outside the fleet, without IMDS, on which the commands run against moto."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import random

@@ -1,7 +1,5 @@
 """A cluster in moto whose instances have loopback addresses, at which the agent's real HTTP server answers."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """An output stream that counts as a terminal."""
 
-from __future__ import annotations
-
 import io
 
 

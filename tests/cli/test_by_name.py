@@ -1,7 +1,5 @@
 """The commands with `--cluster`, against moto and one real etcd. Until that starts, there is no route."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import socket

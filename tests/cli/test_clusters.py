@@ -1,7 +1,5 @@
 """`clusters` against moto, and the agents' real HTTP server."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

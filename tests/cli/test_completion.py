@@ -1,7 +1,5 @@
 """Real bash and zsh complete what is typed on a terminal, and real `man` shows every command and option."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import pty

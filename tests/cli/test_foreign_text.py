@@ -1,7 +1,5 @@
 """Control characters in text from outside reach no terminal, from a command or from the log."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

@@ -1,7 +1,5 @@
 """`etcd-asg-agent iam-policy`: the statements for each setting, and the message about a denied call."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What the printed policy allows with kept volumes, as the lab evaluates IAM."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Usage errors and `--help` give readable messages without a traceback. Commands load only what they need."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Which commands distrust the links in the data root, and when. `shared/test_as_root.py` shows the effect."""
 
-from __future__ import annotations
-
 import os
 from argparse import Namespace
 from pathlib import Path

@@ -3,8 +3,6 @@
 The real clients for S3, EC2 and Auto Scaling run against moto. No instance answers.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

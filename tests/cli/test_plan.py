@@ -1,7 +1,5 @@
 """The output of `plan` and `status`, above all after a loss of quorum."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

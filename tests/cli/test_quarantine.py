@@ -1,7 +1,5 @@
 """What grows beside etcd's data: `quarantine list` and `delete`, the disk's metrics, and the rotation of etcd.log."""
 
-from __future__ import annotations
-
 import io
 import json
 import math

@@ -3,8 +3,6 @@
 `etcdctl` replaces the process, so its test is in `etcdctl/test_command.py`.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli import operators_machine

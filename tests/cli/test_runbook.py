@@ -1,7 +1,5 @@
 """`runbook` prints every entry and page that the agent, its units and its alerts name."""
 
-from __future__ import annotations
-
 import ast
 import re
 

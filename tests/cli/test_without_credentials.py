@@ -3,8 +3,6 @@
 A command that needs arguments gets them from `ARGUMENTS`. Without its entry there, it fails here as a usage error.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """What happens to the cluster under its clients. Each function returns once the cluster is whole again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta

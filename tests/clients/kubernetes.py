@@ -1,7 +1,5 @@
 """A real kube-apiserver with its controllers, and a client of its API. There are no nodes, so Pods stay pending."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import ssl

@@ -4,8 +4,6 @@ The agents have their default timing, and the balancer the module's health check
 than on AWS.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A real Patroni cluster of two PostgreSQL servers, and an application that commits rows to its primary."""
 
-from __future__ import annotations
-
 import json
 import sys
 import urllib.request

@@ -3,8 +3,6 @@
 The write goes to Kubernetes or PostgreSQL, not to etcd. Load on etcd comes from `tests.kit.load`.
 """
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Runs the clients' programs. Each sees the lab's name server, and ends with all its children when the test does."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """All clients at work on one lab: each through the load balancer, and through DNS."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The API server and Patroni come through every event without a restart or an operator."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 

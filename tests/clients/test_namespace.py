@@ -1,7 +1,5 @@
 """A deleted namespace returns with `give-back --namespace`, and the real controllers keep it."""
 
-from __future__ import annotations
-
 import json
 import time
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """The figures and the table of `make clients`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.clients.probes import longest_pause_s, table

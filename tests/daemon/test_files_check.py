@@ -1,7 +1,5 @@
 """`/files`: an agent checks its etcd's files on request, and `upgrade plan` waits for the result."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

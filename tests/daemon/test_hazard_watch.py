@@ -1,7 +1,5 @@
 """The hourly check for hazards in AWS: its schedule, its log lines and metrics, and what `status` shows."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """What an agent uploads of its history, with the real client against moto."""
 
-from __future__ import annotations
-
 import threading
 import time
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """When an agent posts and withdraws its notice, with the real client against moto."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """When an agent publishes its settings, with the real client against moto."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

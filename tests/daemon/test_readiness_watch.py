@@ -1,7 +1,5 @@
 """`/readyz` follows the local etcd, whatever the rounds do."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 import pytest

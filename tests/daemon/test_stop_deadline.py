@@ -1,7 +1,5 @@
 """The end of an agent whose round outlasts a stop signal. tests/delivery/test_systemd.py shows it with systemd."""
 
-from __future__ import annotations
-
 import threading
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """The pause between two rounds. The tests of a rule have the pauses that only its decisions get."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.polling.pauses import pause_after

@@ -1,7 +1,5 @@
 """The polling schedule: almost no reads in a steady state, and prompt reads of the facts that a decision needs."""
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 from datetime import timedelta
 from types import SimpleNamespace

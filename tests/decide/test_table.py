@@ -1,7 +1,5 @@
 """The table of rules."""
 
-from __future__ import annotations
-
 import inspect
 
 from agent.decide import RULES

@@ -1,7 +1,5 @@
 """EC2 lists no instances while a zone is impaired. Removals continue, and steps that need the whole fleet wait."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.decide.recovery.loss import NotProven, judge_loss

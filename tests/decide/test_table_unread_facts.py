@@ -1,7 +1,5 @@
 """An unreadable fact is never assumed to have its harmless value."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.decision.actions import AddLearner, AlertOperator, RemoveMember, StampIdentity, StartEtcd, Wait

@@ -1,7 +1,5 @@
 """An agent that EC2 has never answered, and what an agent remembers of failed reads."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

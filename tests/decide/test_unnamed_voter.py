@@ -1,7 +1,5 @@
 """After a restore, the others list the initial member B without a name until it serves. It votes before that."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decide.lifecycle.termination.deadlines import FLEET_READ_TIME

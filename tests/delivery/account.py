@@ -1,7 +1,5 @@
 """The emulated account that the Terraform example is applied to."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.lab.client import Lab

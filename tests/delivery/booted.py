@@ -4,8 +4,6 @@ Needs root and `systemd-nspawn`. Each container has its own cgroup, so that its 
 It is powered off with its test, and killed if that takes too long.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

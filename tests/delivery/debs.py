@@ -1,7 +1,5 @@
 """A .deb without files, for tests in which nothing installs it, and the Debian that packages lead to."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 from pathlib import Path

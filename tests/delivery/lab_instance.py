@@ -1,7 +1,5 @@
 """A booted machine in the place of a lab's instance: its configuration, and what its agent has done."""
 
-from __future__ import annotations
-
 import json
 import tomllib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A data volume on a loop device, and the image's script that prepares it."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import random

@@ -3,8 +3,6 @@
 Each checks its arguments and then runs this machine's program. The shell stays this machine's.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The marks of tests that boot what `make delivery` has built, or that use loop devices."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

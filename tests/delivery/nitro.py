@@ -4,8 +4,6 @@ A container cannot get a new block device while it runs. So each disk is always 
 its serial number only while the emulated EC2 has the volume attached to the machine's instance.
 """
 
-from __future__ import annotations
-
 import fcntl
 import http.client
 import os

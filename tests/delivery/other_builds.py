@@ -5,8 +5,6 @@
 - `release/`: what `make release` builds, with one package.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

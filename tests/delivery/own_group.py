@@ -3,8 +3,6 @@
 The account has only what the page asks for at its top: a VPC, three security groups and an image.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

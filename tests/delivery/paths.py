@@ -1,7 +1,5 @@
 """Where the tests find what is delivered: the built files, Packer's templates and the user data."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -10,8 +10,6 @@ Packer's builder is `null`: a machine that is there already, reached by SSH, in 
 It is like a company's own base image: it has its own SSH user, and executes nothing in /tmp.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Gets the etcd of the last release's default image, by that release's own script. The tests then need no network."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The production example with one member and no load balancer, which is cheap to change, and change.md's last steps."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from dataclasses import dataclass

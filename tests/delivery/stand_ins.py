@@ -3,8 +3,6 @@
 They connect only to the lab. The public addresses that moto makes up are never dialled.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

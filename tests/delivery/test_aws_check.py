@@ -4,8 +4,6 @@ It has no NAT gateways or prices, and the name of its load balancer is in no DNS
 `evaluating_alarms` stands in for that.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The client of `make aws-check` against one real etcd: it must notice a cluster that is open."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The parts of `make aws-check` that need no AWS: the checks before it spends money, its setup, and its report."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from contextlib import suppress

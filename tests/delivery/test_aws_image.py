@@ -1,7 +1,5 @@
 """image.md's builds in a company's account, with Packer on the emulated AWS. The build instance does not boot."""
 
-from __future__ import annotations
-
 import json
 from urllib.parse import parse_qsl
 

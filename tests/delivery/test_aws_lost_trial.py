@@ -1,7 +1,5 @@
 """`deploy/trial down` in a checkout that has no state, beside clusters that it must spare."""
 
-from __future__ import annotations
-
 import json
 import shutil
 

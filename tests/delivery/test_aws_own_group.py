@@ -4,8 +4,6 @@ The lab's machines take their settings from the page's user data, and their role
 `test_install_page.py` runs the rest of that user data, and the package, on a booted Debian.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -3,8 +3,6 @@
 No agent runs, because `doctor` must also help where no cluster can form.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The trial's page, typed in a fresh checkout against the emulated AWS. Only its examples are exchanged."""
 
-from __future__ import annotations
-
 import json
 import re
 

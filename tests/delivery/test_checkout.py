@@ -1,7 +1,5 @@
 """The commands that the pages type in a checkout, in a fresh clone. Like `make setup`, they need a package index."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

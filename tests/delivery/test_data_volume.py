@@ -5,8 +5,6 @@ its signature; everything else is the real thing: ext4, partitions, mounts, swap
 volume ID: where one is needed, a folder is mounted over the kernel's own about that device.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The checks and choices of deploy/, with values and with scripts in place of the tools."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """What deploy/ concludes from AWS's answers that the lab does not give."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from types import SimpleNamespace

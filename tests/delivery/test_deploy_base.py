@@ -1,7 +1,5 @@
 """What deploy/ builds an image on: the version of Debian, and a company's own base image."""
 
-from __future__ import annotations
-
 import json
 from argparse import Namespace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which etcd `deploy/image` gives an image, and what it says about that."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What `deploy/image` remembers of a build, and what it asks for."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

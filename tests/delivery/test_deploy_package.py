@@ -1,7 +1,5 @@
 """What deploy/ checks before it gets the package."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

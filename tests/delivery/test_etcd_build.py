@@ -1,7 +1,5 @@
 """packer/etcd/build.py with a folder as its proxy, and a script as Go. `make delivery` runs the real Go."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

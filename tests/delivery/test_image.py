@@ -3,8 +3,6 @@
 The machine has a real block device for a data volume: a loop device, under the name that a launch template gives.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shutil

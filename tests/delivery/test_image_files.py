@@ -1,7 +1,5 @@
 """The image's sources: the Packer template, its files, and the logic of data_volume.py without block devices."""
 
-from __future__ import annotations
-
 import os
 import random
 import re

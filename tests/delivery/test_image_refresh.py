@@ -3,8 +3,6 @@
 Each of the lab's instances is a booted image with the module's user data. The lab itself runs no agent.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

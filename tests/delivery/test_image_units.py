@@ -1,7 +1,5 @@
 """The effects of the units on the booted image: at the first boot, beside other processes, and at a shutdown."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ The machine has no network. So apt's downloads are already in its cache.
 It has no cloud-init either, so the test runs the launch template's user data. Its data volume is a loop device.
 """
 
-from __future__ import annotations
-
 import base64
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """packer/image/data_volume.py with DEVICE=kept, on real block devices: only the serial number selects the disk."""
 
-from __future__ import annotations
-
 import fcntl
 import shlex
 from collections.abc import Iterator

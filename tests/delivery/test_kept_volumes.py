@@ -4,8 +4,6 @@ Every machine also has two disks that it must never touch: a blank one, and anot
 every name that a volume could be attached by.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

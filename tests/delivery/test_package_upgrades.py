@@ -1,7 +1,5 @@
 """Real dpkg and rpm install, upgrade and remove the packages with no terminal to ask on. The settings survive."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 `make delivery` runs it, in a network of its own with nothing but loopback in it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

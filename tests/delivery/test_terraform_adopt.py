@@ -1,7 +1,5 @@
 """The Terraform example with `adopt = true`, against the emulated AWS with IAM in force."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from pathlib import Path

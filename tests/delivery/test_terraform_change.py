@@ -4,8 +4,6 @@ To be cheap, the cluster begins with one member, and all tasks that replace it s
 installs nothing, so the test itself gives the instances the new etcd. Other tests roll three members.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from dataclasses import replace

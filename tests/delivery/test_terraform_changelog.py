@@ -4,8 +4,6 @@ The emulated AWS installs nothing, so the packages are empty. The lab instead gi
 of etcd that its image's description names. The user's command is this checkout's throughout, as after the first step.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

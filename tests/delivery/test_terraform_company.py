@@ -4,8 +4,6 @@ The lab stores boundaries and security groups, but enforces neither, and has no 
 can show that the page's rules are enough for an account that has them.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

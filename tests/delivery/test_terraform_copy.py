@@ -3,8 +3,6 @@
 That only stores the replication's settings and the key's policy, so the policies are evaluated here.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator, Mapping

@@ -6,8 +6,6 @@ The provider is taken from TERRAFORM_MIRROR (a filesystem mirror), from what `ma
 Terraform finds it by itself.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The manual's way to remove a forged record, in the module's bucket with Object Lock."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

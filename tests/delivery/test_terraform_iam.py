@@ -1,7 +1,5 @@
 """Both modules with every option that adds a policy, and without instances: their policies, and a later apply."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The Terraform example with `data_volumes = "kept"`, against the emulated AWS with IAM in force."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The bucket and the key of a released module, through an upgrade, a plain destroy and a forced one."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

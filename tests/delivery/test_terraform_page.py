@@ -1,7 +1,5 @@
 """docs/tasks/terraform.md, typed in the folder of an applied example, against the emulated AWS."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Compares the Terraform module's templates with the agent's settings and policy, without Terraform."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

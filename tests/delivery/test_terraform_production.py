@@ -3,8 +3,6 @@
 Only the pages' examples are exchanged for what there is. evaluate.md says what cannot run here.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, replace

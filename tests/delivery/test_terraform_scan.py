@@ -1,7 +1,5 @@
 """checkov on the modules and their examples: each finding is waived in the code, and each waiver has a finding."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -3,8 +3,6 @@
 `test_terraform_changelog.py` upgrades a cluster that has the old default.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

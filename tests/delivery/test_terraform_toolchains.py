@@ -1,7 +1,5 @@
 """The example with Terraform and OpenTofu, and with the AWS providers 5 and 6. The other tests use the oldest pair."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -4,8 +4,6 @@ To be cheap, the cluster has one member and no load balancer, and the packages a
 none. The test instead tells the lab which agent new instances run. Other tests roll three members.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import textwrap

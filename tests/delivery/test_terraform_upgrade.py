@@ -3,8 +3,6 @@
 That module is taken from git, and applied here.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

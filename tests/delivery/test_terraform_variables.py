@@ -3,8 +3,6 @@
 A default that differs from the last release's has its upgrade step in the changelog.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

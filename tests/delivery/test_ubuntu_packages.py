@@ -3,8 +3,6 @@
 Each runs on a booted Debian 13, with conda-forge's build of its Python. That shows nothing of Ubuntu's own packages.
 """
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The systemd units: their names, their files, and the default settings that they must agree with."""
 
-from __future__ import annotations
-
 import configparser
 from pathlib import Path
 

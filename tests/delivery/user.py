@@ -1,7 +1,5 @@
 """A user who types a page in a fresh checkout, against the emulated AWS. `stand_ins.py` has what cannot run here."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

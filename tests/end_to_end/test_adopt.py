@@ -1,7 +1,5 @@
 """`adopt` takes over three static members while clients write, or refuses before anything has changed."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Killing or stopping agents fails no write and restarts no etcd."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """Agents of the last release and of this checkout run one cluster together, and read each other's stored data."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@ No test asks for `status` while it waits for the metric, because that would make
 Only AWS can show that the alarm then fires and clears: the emulated CloudWatch stores data points, and evaluates none.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """All disks are lost and S3 has archived the newest snapshot. The agents name it and wait until it is restored."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -3,8 +3,6 @@
 With `PICTURES=folder`, each test saves the page as a desktop and a phone show it, light and dark.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The agent does all its work with etcd's authentication on, by password or by certificate."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

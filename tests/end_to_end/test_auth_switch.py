@@ -1,7 +1,5 @@
 """`auth enable` under write load, by password and by certificate, and the commands of docs/tasks/auth.md."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Sized

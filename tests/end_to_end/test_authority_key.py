@@ -1,7 +1,5 @@
 """A running cluster moves its authority from AWS's KMS key to its own."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -4,8 +4,6 @@ Each fault lasts until an agent has met it. The members and etcd's processes sta
 agents return to idle afterwards.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Real etcd clients reach the cluster through the lab's load balancer and by the names in its hosted zone."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -3,8 +3,6 @@
 The cases share one lab, so each repairs what it has changed.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The commands of the pages on clients and TLS, typed in the lab."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

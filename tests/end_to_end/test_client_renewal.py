@@ -1,7 +1,5 @@
 """A client's certificate on the production setup: its renewal job, and the warning when that job stops."""
 
-from __future__ import annotations
-
 import json
 import stat
 from datetime import UTC, datetime, timedelta

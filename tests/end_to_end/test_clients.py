@@ -1,7 +1,5 @@
 """How clients find a changing cluster: DNS names, target groups, readiness and scale-in protection."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.lab.client import Lab

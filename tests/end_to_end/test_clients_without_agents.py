@@ -1,7 +1,5 @@
 """Clients stay on a healthy etcd whatever happens to its agent, and leave a member that does not serve."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

@@ -3,8 +3,6 @@
 Each command runs in its own process with an instance's settings. A failure is one line, never a traceback.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

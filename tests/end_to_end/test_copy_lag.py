@@ -1,7 +1,5 @@
 """`status` of a real agent, under the printed policy, while the bucket's replication begins, pauses and resumes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """An operator reads and tests the copy from their own machine, while the first region is gone."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

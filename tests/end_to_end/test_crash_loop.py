@@ -1,7 +1,5 @@
 """A member whose etcd cannot run rejoins by itself, and no acknowledged write is lost."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The only surviving member has a damaged record, with which its etcd runs."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

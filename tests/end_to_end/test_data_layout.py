@@ -1,7 +1,5 @@
 """A disk on data/ is known before a recovery, and a layout that can heal raises nothing after an upgrade."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """An operator deletes the log archive or the snapshots behind the agents' back."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.kit.lab.fixtures import MakeLab

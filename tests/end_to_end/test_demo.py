@@ -3,8 +3,6 @@
 Every process of a demo inherits the test's TMPDIR, by which the test finds it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

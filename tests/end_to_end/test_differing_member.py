@@ -1,7 +1,5 @@
 """One member has other data than the majority, on the production setup."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

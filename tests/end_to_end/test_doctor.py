@@ -3,8 +3,6 @@
 Each test breaks one thing and restores it. Checks that depend on this machine's load are ignored.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -3,8 +3,6 @@
 As on AWS, an instance's etcd comes from its image, or from a binary that was installed on it later.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

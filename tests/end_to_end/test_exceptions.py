@@ -1,7 +1,5 @@
 """An agent with a bug: a copy of its source with code appended that raises."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

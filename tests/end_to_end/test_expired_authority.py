@@ -1,7 +1,5 @@
 """The runbook's steps for a cluster whose own certificate authority expires, or is deleted, while it runs."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from datetime import UTC, datetime, timedelta

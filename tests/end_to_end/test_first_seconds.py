@@ -1,7 +1,5 @@
 """All disks are lost in the first seconds of a generation. `tools.bench.losing` measures how long they are at risk."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The script that follows status takes only the advised steps, and fails when the advice is untrue."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from unittest.mock import Mock, call

@@ -1,7 +1,5 @@
 """The instance role deletes and forges all that it can, and all disks are lost. The runbook restores the backups."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Empty disks become exactly one cluster, whatever S3 does meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

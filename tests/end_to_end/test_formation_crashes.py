@@ -4,8 +4,6 @@ At each step one instance loses its agent, one its power and one its disk. The a
 step, or it is killed as soon as the step is visible on its machine.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """`give-back` in the lab, while its member is partitioned or terminated."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import permutations

@@ -1,7 +1,5 @@
 """The history outlives the instances, and a bucket that refuses it disturbs nothing."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import UTC, datetime, timedelta

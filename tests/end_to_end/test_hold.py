@@ -1,7 +1,5 @@
 """On hold, joins, removals, terminations, upkeep and recovery wait for the release. No acknowledged write is lost."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping

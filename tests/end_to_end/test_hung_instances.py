@@ -3,8 +3,6 @@
 The role may not reboot them, so the grace or an operator ends the outage. test_stopped_majority.py has the reboot.
 """
 
-from __future__ import annotations
-
 import shlex
 from typing import Any
 

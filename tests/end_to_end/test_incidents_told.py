@@ -3,8 +3,6 @@
 Only an operator's rights are used, except to change the bucket's policy. `pytest -s` prints each screen.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """A member with an intact disk returns from a reboot although the account has changed, or status says why not."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.lab.client import Lab

@@ -1,7 +1,5 @@
 """Clusters on dual-stack instances. test_whole_life.py runs one on IPv6 alone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Members that move with their volumes: terminations, lost zones, copies, mixed fleets, refreshes and EBS's faults."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Looking into snapshots and giving keys back, on instances that may do only what their role allows."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """With `tls.mode = "ca"` the keys leave the data volume, and stay off it through reboots and a lost instance."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

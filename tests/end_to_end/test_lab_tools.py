@@ -1,7 +1,5 @@
 """The lab's own etcdctl, curl and status need no flags with TLS or authentication, and a user's flags win."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The log archive end to end: which source a recovery takes, and what happens when a part of it fails."""
 
-from __future__ import annotations
-
 import signal
 import time
 from itertools import pairwise

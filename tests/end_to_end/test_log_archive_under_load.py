@@ -3,8 +3,6 @@
 ARCHIVE_POINTS shortens the test of points in time, and `pytest -s` prints its figures.
 """
 
-from __future__ import annotations
-
 import random
 import statistics
 from collections.abc import Sequence

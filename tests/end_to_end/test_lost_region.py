@@ -3,8 +3,6 @@
 The seed chooses the replication's delays, what it holds back, the moment of the loss, and the way of the return.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import time

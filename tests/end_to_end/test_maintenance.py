@@ -1,7 +1,5 @@
 """Defragmentation and a full database, with clients that use all endpoints."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Iterator

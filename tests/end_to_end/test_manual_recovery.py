@@ -1,7 +1,5 @@
 """Manual recovery with the real `recover` command: excluded instances that come back, and a start without data."""
 
-from __future__ import annotations
-
 import json
 import time
 

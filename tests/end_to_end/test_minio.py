@@ -3,8 +3,6 @@
 Unlike moto, MinIO checks signatures and checksums. Only over HTTPS does botocore send those in `aws-chunked` trailers.
 """
 
-from __future__ import annotations
-
 import base64
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Operators' mistakes: other settings, refused flags, a proxy, an old disk, an invalid record, another account."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

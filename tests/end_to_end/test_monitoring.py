@@ -1,7 +1,5 @@
 """Prometheus discovers and scrapes a lab as monitoring.md says, and answers every query of docs/dashboard.json."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """An etcd that has run out of files serves its open connections, and no new one. `status` says so."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """A group with kept volumes that scales to zero night after night."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.lab.client import Lab

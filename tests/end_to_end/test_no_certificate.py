@@ -1,7 +1,5 @@
 """With `http.tls`, an instance without a certificate cannot answer. `status` names the cause all the same."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from datetime import UTC, datetime, timedelta

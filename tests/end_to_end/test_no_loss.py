@@ -3,8 +3,6 @@
 The tests wait longer than a real recovery takes with these settings (test_recovery.py).
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 from collections.abc import Callable, Iterator

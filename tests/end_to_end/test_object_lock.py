@@ -1,7 +1,5 @@
 """A cluster's life in a bucket with Object Lock: it forms, saves, expires and recovers, and no version is lost."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

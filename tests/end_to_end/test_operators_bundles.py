@@ -1,7 +1,5 @@
 """A bundle of CAs that etcd would misread, with real etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`tls.mode = "files"` on real etcd: certificates that expire, and a change of the authority."""
 
-from __future__ import annotations
-
 import time
 from datetime import timedelta
 from pathlib import Path

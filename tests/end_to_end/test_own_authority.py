@@ -3,8 +3,6 @@
 Clients have only the files of `tls issue`. What a member trusts and presents is read from its handshakes.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -4,8 +4,6 @@ One account has three clusters. Each command runs under the policy that `iam-pol
 command may ask a metadata service. A test names the pages' commands that it types with `@types`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

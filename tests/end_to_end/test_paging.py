@@ -1,7 +1,5 @@
 """On the production setup, an outage pages once, also beside an open page, and planned work notifies no one."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

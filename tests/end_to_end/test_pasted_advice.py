@@ -1,7 +1,5 @@
 """An operator pastes the commands on the screen of `status`, on the production setup and with an operator's rights."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 

@@ -1,7 +1,5 @@
 """The policy that `iam-policy` prints is sufficient and minimal. A missing statement is named in one line."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """`recover --from-copy --planned` moves three voters under load to another region, and loses no acknowledged write."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

@@ -1,7 +1,5 @@
 """`recover --at` with real agents: on a living cluster, on a lost one, and when the command does not finish."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json

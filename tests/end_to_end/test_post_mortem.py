@@ -1,7 +1,5 @@
 """After five events, a viewer reads each one's cause and cost in `history`. `pytest -s` prints that screen."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

@@ -4,8 +4,6 @@ The tests share one fleet, and each moves it a generation on. Acknowledged write
 with the surviving member's files in its quarantine.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import signal

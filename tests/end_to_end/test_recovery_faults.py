@@ -3,8 +3,6 @@
 The tests share one fleet and each moves it a generation on, so none may rely on a generation's number.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`recover --from` a member without an agent, a data directory and an entry of quarantine/, end to end."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

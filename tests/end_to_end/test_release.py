@@ -1,7 +1,5 @@
 """`release` hands a cluster to static members, which are started with the printed flags, while clients write."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.kit.lab.handover import GRACE_S, Scene, Scenes, Security, scenes, serving

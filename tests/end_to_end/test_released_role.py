@@ -1,7 +1,5 @@
 """A role from before the log archive: the archive is off, the commands say why, and nothing else changes."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

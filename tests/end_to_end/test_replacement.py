@@ -3,8 +3,6 @@
 Removals are read from the member list, and compared with the log of AWS calls and the agents' logs.
 """
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ The agent is unmodified: S3 blocks it at a step, or it is killed as soon as the 
 passes all steps, so each step begins with what the earlier deaths left.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import time

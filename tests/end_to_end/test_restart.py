@@ -1,7 +1,5 @@
 """`restart` with real etcd, under write load, on the setup that we recommend."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

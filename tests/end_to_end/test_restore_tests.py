@@ -1,7 +1,5 @@
 """On the production setup, under a load like Kubernetes', restore tests compare keys and scan no member."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from datetime import timedelta

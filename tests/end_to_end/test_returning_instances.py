@@ -1,7 +1,5 @@
 """Members that come back with another port, another address or an older generation."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

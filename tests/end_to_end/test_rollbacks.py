@@ -1,7 +1,5 @@
 """An operator rolls back without `recover`: with copies of the disks, or with etcd's own restore."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

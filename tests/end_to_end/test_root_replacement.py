@@ -1,7 +1,5 @@
 """An instance refresh replaces the root volumes of a cluster under write load."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime

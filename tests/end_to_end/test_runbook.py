@@ -4,8 +4,6 @@ A block has the instance's role, unless its page asks for an operator or an admi
 example names, so only IDs are filled in.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Real agents and etcd while S3 answers half of all requests with 503, from before the first start on."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The commands of docs/tasks/second-site.md, typed by an operator, and a copy that has replicated a deletion."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Real etcd whose syncs are really delayed or blocked."""
 
-from __future__ import annotations
-
 import statistics
 from contextlib import ExitStack, nullcontext
 

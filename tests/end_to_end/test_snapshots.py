@@ -3,8 +3,6 @@
 Each snapshot is read from the bucket and compared with what etcd reports.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterator

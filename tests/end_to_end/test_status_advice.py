@@ -1,7 +1,5 @@
 """Outages of a cluster with every feature on are ended by a script that reads only `status --json`, and follows it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Most instances lose power or hang, and no operator acts. The agents boot them, as far as their role may."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """A stranger takes the name of the deleted bucket, opens it to all, and forges a newer generation in it."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

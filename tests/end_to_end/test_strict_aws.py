@@ -1,7 +1,5 @@
 """A lab with all of AWS's refusals switched on. test_whole_life.py runs a whole life in it."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

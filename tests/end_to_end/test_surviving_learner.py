@@ -4,8 +4,6 @@ A learner serves no member list, keeps naming its last leader, and cannot be for
 that may delay recovery, and its log counts like a voter's.
 """
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Members whose instances terminate: spot notices, lifecycle hooks, rotations and the last voter."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

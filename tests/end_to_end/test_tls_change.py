@@ -1,7 +1,5 @@
 """Changes of the TLS mode through `tls.also` under write load, as docs/tasks/tls.md describes them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Sequence

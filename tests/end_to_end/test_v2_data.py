@@ -1,7 +1,5 @@
 """A 3.5 cluster has forgotten keys of the v2 API, on which 3.6 exits. They are named, and no voter is harmed."""
 
-from __future__ import annotations
-
 import http.client
 from pathlib import Path
 

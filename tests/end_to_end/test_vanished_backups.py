@@ -1,7 +1,5 @@
 """The real agents notice that backups have left the bucket."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """A kept volume takes the launch template's tags for volumes, which the root volume has."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.lab.aws.foundation import client

@@ -4,8 +4,6 @@ A life takes minutes, so `make test` runs one: in plain text, as the module's de
 of AWS and a load balancer.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Ports on loopback at which no etcd answers."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack
 

@@ -1,7 +1,5 @@
 """The etcd client with a password: every call works under authentication, whatever happens to its token."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

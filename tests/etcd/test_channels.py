@@ -1,7 +1,5 @@
 """More endpoints than there are channels: each is asked, in bounded time and without a thread for each."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

@@ -3,8 +3,6 @@
 `test_client_parity.py` covers what decisions depend on, such as membership changes and the loss of a quorum.
 """
 
-from __future__ import annotations
-
 import hashlib
 import socket
 import subprocess

@@ -3,8 +3,6 @@
 This covers what decisions depend on: the answers with and without a quorum, and the refusals of membership changes.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing

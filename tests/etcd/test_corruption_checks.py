@@ -3,8 +3,6 @@
 etcd ignores a variable that it does not know, so only a real corruption shows that a check is on.
 """
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What `upgrade back` and a joining agent rely on in etcd's downgrade."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A learner whose first snapshot never arrived, because its leader died during the transfer."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The details are quoted from etcd 3.4.23 and 3.5.30, and from grpcio 1.85. Other contracts provoke most of them.
 """
 
-from __future__ import annotations
-
 import pytest
 from grpc import StatusCode
 

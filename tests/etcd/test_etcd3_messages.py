@@ -1,7 +1,5 @@
 """python-etcd3's messages on protobuf's native backend are those of its own generated modules."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Which members may be asked for a fingerprint."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.etcd.fingerprints import is_brief_to_scan

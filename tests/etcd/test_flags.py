@@ -1,7 +1,5 @@
 """`agent.model.etcd.flags` against the real etcd of each line."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

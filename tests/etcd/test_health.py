@@ -1,7 +1,5 @@
 """etcd's own `/readyz`, on which the agent's `/readyz` and the Terraform module's load balancer rely."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """A `KeyValue` is decoded as protobuf encodes it, and the shortcut for etcd's usual fields accepts nothing more."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

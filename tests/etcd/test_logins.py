@@ -1,7 +1,5 @@
 """Login tokens on real etcd: an old one is rejected at once after a restore, and the log archive holds none."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A request on a new connection: to real etcd, and to ports at which none answers."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import socket

@@ -1,7 +1,5 @@
 """The probe and the metrics of a real etcd, also while its disk is slow or hangs."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from datetime import timedelta

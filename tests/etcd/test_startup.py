@@ -1,7 +1,5 @@
 """What etcd's metrics port says of a learner's start, and that a restart after its snapshot transfers nothing again."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

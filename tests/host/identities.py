@@ -1,7 +1,5 @@
 """One disk's identity at three of its stages."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.host.disk import Identity, Stage

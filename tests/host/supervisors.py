@@ -1,7 +1,5 @@
 """Process supervisors of a stub for etcd, for a test and for the scripts that it starts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.host.supervisor_process import ProcessSupervisor

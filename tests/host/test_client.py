@@ -1,7 +1,5 @@
 """The host client's disk: the identity file, quarantine and restored data, also when killed at any step."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -3,8 +3,6 @@
 This covers what decisions depend on: the state of the disk, the refusals, and how etcd runs and exits.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The evidence after a crash of real etcd: its last words, and a damaged page that the usual inspection misses."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The environment that the agent gives etcd, as values and against each real etcd."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from dataclasses import replace

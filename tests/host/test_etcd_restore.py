@@ -1,7 +1,5 @@
 """Restoring snapshots with etcd's own tools."""
 
-from __future__ import annotations
-
 import math
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Trials of `[etcd] extra` with the real etcd, and what `config check`, `doctor` and the host make of them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The note of a quarantined copy, and its deletion, on the files of a real etcd."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -4,8 +4,6 @@ A false fault would alert on a cluster that can heal, and make `recover` refuse.
 that cannot start again.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The copy that a rescue begins with. `tasks/test_rescue.py` has whole rescues."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What the environment of a running etcd shows, after the agent has restarted with other settings."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path

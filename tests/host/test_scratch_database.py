@@ -1,7 +1,5 @@
 """A stage of a replay, on real etcd."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

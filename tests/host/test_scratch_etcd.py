@@ -1,7 +1,5 @@
 """The scratch etcd, and how a stopped member's log is read when entries are added to it."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Start failures that are not caused by the data: a full or read-only disk, a taken port, a missing binary."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -4,8 +4,6 @@ The process supervisor runs a stub for etcd. The systemd supervisor calls a stub
 answers from a file and records its calls.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

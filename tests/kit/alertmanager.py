@@ -1,7 +1,5 @@
 """Runs a real Prometheus and Alertmanager on a lab. A local server stands in for PagerDuty and Slack."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

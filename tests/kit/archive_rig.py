@@ -1,7 +1,5 @@
 """The real shipper and the real replay, on real etcd and the S3 that the environment names. A test makes the steps."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """AWS's share of an outage, by phase. `make bench` models these delays, and `make aws-check` measures them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 

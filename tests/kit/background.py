@@ -1,7 +1,5 @@
 """Repeats a step on another thread while a test goes on."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

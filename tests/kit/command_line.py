@@ -1,7 +1,5 @@
 """Parses the flags for settings, as each command does."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Effects are Python's audit events: files opened, renamed and created, locks take
 code is named here, so a step that is added later is tested too.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import subprocess

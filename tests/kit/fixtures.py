@@ -6,8 +6,6 @@ Where lines differ, the mark `every_line` repeats a contract on each push, and a
 Every run of pytest loads this module, so the fixtures import their libraries late.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Backups whose checksums are right, and whose keys are wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """A real host and a simulated one behind the same methods, for tests that run on both."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The settings and the sources with which a test starts the agent's HTTP server."""
 
-from __future__ import annotations
-
 import os
 from argparse import Namespace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds what no screen may show: the name of a class or of a rule, or an enum's raw value."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 from functools import cache

@@ -3,8 +3,6 @@
 Tests write and read keys through etcd's JSON gateway, which shares no code with the agent's client.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import itertools

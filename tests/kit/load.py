@@ -5,8 +5,6 @@
 - `Flood` records nothing. It writes over gRPC to one member, as fast as etcd takes it or at a rate.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import itertools

@@ -1,7 +1,5 @@
 """The simulation for parity tests: no agent runs a round, and the tests call the clients directly."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 

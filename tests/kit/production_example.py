@@ -1,7 +1,5 @@
 """Reads what `terraform-example/production` chooses, for the production lab and for `make aws-check`."""
 
-from __future__ import annotations
-
 import json
 import re
 import textwrap

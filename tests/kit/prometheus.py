@@ -1,7 +1,5 @@
 """Runs a real Prometheus on a lab, with the configuration that docs/tasks/monitoring.md shows."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

@@ -1,7 +1,5 @@
 """Leave some of a test's parameters to the night. The others stay in the test's own tier."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import cycle, product
 

@@ -3,8 +3,6 @@
 As a script it runs the pickled `DoomedTask` on stdin, in a process that can be killed.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import pickle

@@ -3,8 +3,6 @@
 It is never killed: whatever interrupts its caller, terraform is asked to stop, and has written its state when it ends.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

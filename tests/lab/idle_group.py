@@ -1,7 +1,5 @@
 """Operations on a lab's group whose instances run the idle agent: launches, hooks and the warm pool."""
 
-from __future__ import annotations
-
 from agent.lab.client import Instance, Lab
 from tests.kit.lab.harness import wait_until
 

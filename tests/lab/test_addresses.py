@@ -1,7 +1,5 @@
 """The blocks of loopback addresses."""
 
-from __future__ import annotations
-
 import socket
 
 from agent.lab.addresses import Block, claim_block, group_id_of

@@ -1,7 +1,5 @@
 """Which etcd a lab runs, and how the installed command fetches one."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Starting and stopping labs. Whichever process dies, nothing is left behind."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The description of a lab."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

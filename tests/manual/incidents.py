@@ -4,8 +4,6 @@ Alertmanager sends a new group at once if its alert began longer ago than the gr
 alert back by its age, and needs no shorter waits, whose order would depend on the machine's load.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """docs/alerts.yaml uses only exposed metrics, links to the runbook, and matches the CloudWatch alarms."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from functools import cache

@@ -1,7 +1,5 @@
 """Every shell block of every page runs in a test, or says why it cannot. Every command in prose is at least parsed."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import shlex

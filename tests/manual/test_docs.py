@@ -1,7 +1,5 @@
 """The settings, metrics, commands and messages in the operator's pages match the code."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Each outage opens one page that names its cause, and no failure resolves a page by ending the scrape."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from dataclasses import replace

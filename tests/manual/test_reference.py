@@ -1,7 +1,5 @@
 """The generated pages are current and complete. Completeness is checked by other means than the generator's."""
 
-from __future__ import annotations
-
 import argparse
 import ast
 import json

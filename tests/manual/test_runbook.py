@@ -1,7 +1,5 @@
 """docs/operate.md describes every alert, wait, unknown fact and warning."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The IAM statements, settings, ports and reasons in docs/how-it-works/security.md match the code."""
 
-from __future__ import annotations
-
 import re
 
 from agent.aws.permissions import PERMISSIONS, Scope, policy

@@ -1,7 +1,5 @@
 """The code, the pages and the help texts name components, not people, and use the trade's words."""
 
-from __future__ import annotations
-
 import ast
 import re
 

@@ -1,7 +1,5 @@
 """Which address family etcd uses, and the canonical spelling of an address."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.addresses import (

@@ -1,7 +1,5 @@
 """What release 0.7.0 says only in a sentence arrives as fields."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Round trips of the bucket's documents, and their older forms. test_documents_strictness.py covers invalid fields."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import UTC, datetime

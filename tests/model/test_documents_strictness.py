@@ -3,8 +3,6 @@
 released_documents.json was written by the code of the first release.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """A client's error as an unknown fact."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.faults import NothingChanged, Refused, Unavailable, Unusable, try_read, unless_invalid

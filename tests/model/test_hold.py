@@ -1,7 +1,5 @@
 """The hold, as a document, as a tag and in memory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """An unknown fact is neither true nor false, and says why it is unknown."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason

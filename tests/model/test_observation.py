@@ -1,7 +1,5 @@
 """What an observation derives from its facts."""
 
-from __future__ import annotations
-
 from agent.model.known import NOT_ASKED
 from tests.kit.examples.cluster import SILENT, THROTTLED, A, B, a_healthy_three
 

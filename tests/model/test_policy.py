@@ -1,7 +1,5 @@
 """The policy's defaults."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.policy import Policy

@@ -1,7 +1,5 @@
 """The one look of durations, sizes and times, and that settings and options read the first two back."""
 
-from __future__ import annotations
-
 import ast
 import re
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The catalogue fits the current code, and trials are judged correctly. `make mutants` runs all trials."""
 
-from __future__ import annotations
-
 import ast
 import re
 from functools import cache

@@ -12,8 +12,6 @@ The model keeps the guarantees of AWS and of the agents that the proof of loss r
 - An excluded instance never comes back.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Histories of days: with snapshots, slow uploads, disks that are put back, and instances that AWS forgets."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 

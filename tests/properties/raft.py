@@ -16,8 +16,6 @@ Omitted: pre-vote and leader leases, which only refuse elections; snapshots, whi
 transport, which refuses removed members. So elections are easier here than in etcd.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace

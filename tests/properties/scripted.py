@@ -1,7 +1,5 @@
 """The steps of a history that a test writes by hand."""
 
-from __future__ import annotations
-
 import random
 
 from agent.model.bucket.generation import InitialSlot

@@ -4,8 +4,6 @@ These cases stay close to real situations, so they reach each condition of the o
 less likely ones. The seed is fixed, so a failure repeats.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Invariants of every decision, for any observation and any memory."""
 
-from __future__ import annotations
-
 import copy
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The proof of loss stays sound when a later member list drops members, and when S3's dates prove an age."""
 
-from __future__ import annotations
-
 import os
 import random
 from collections import Counter

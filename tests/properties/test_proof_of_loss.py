@@ -5,8 +5,6 @@ What can still happen is computed from every disk in the model, including those 
 end are the shortest forms of counter-examples to weaker proofs.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections import Counter

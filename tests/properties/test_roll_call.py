@@ -4,8 +4,6 @@ The agents read and report in random order, between elections, changes of member
 passes, so every report stays fresh, and the check of reports against the times of termination blocks nothing.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections import Counter

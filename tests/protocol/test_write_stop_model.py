@@ -1,7 +1,5 @@
 """spin searches every order of the steps in `write_stop.pml`."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Judges the agent's reading of etcd's files on a range of seeds. Exits with 1 if it finds anything."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

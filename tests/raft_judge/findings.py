@@ -1,7 +1,5 @@
 """What the judge can find."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """Plays one seed, and puts each look through the checks."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

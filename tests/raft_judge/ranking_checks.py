@@ -1,7 +1,5 @@
 """Whichever members survive, the chosen source has every committed entry that the files allow a recovery to keep."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime

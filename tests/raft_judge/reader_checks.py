@@ -1,7 +1,5 @@
 """The reader reports the rescue's end, a commit index that is true, and every set of voters that etcd could use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from agent.model.etcd.members import Damaged, DataInspection, LogEnd, MemberEntry

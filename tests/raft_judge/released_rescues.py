@@ -1,7 +1,5 @@
 """The two rescues of releases 0.3.0 and 0.4.0. It can be imported only with such a release's `agent`."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from tempfile import TemporaryDirectory

@@ -1,7 +1,5 @@
 """A rescue gives a log that some leader had, with every entry that the member had stored and that may be committed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The agent's rescue, up to the point at which a temporary etcd would apply the entries."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.etcd.files import bolt, rescuable

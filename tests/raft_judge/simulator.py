@@ -1,7 +1,5 @@
 """Builds the Go program in cluster/, and talks to it. cluster/looks.go has the other side."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """The tail gives only committed entries, and at rest all of them after the member's last snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.etcd.files.tail import LogTail

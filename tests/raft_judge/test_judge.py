@@ -1,7 +1,5 @@
 """The judge finds nothing in this agent, and it finds the faults that are known or planted."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

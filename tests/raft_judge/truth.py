@@ -1,7 +1,5 @@
 """Every log that a leader had, and the committed one. A log is known by its last entry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from zlib import crc32

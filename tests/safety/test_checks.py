@@ -1,7 +1,5 @@
 """A rejected decision becomes a wait, and harmless actions are never rejected."""
 
-from __future__ import annotations
-
 from agent.model.bucket.generation import (
     FIRST_GENERATION,
     Report,

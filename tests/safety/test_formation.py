@@ -1,7 +1,5 @@
 """The safety checks reject an unsafe first generation, whatever rule chooses it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.aws.fleet import InstanceState

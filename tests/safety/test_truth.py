@@ -1,7 +1,5 @@
 """A condition is true, false or unknown, and an unknown one satisfies neither itself nor its negation."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """An unknown fact adds an objection and removes none. The exceptions that these examples reach are listed here."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The safety checks reject unsafe upkeep, whatever rule chooses it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.decision.actions import (

@@ -1,7 +1,5 @@
 """Each file that an operator writes is read as UTF-8, also as Windows saves that. Another encoding is refused."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

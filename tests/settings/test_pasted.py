@@ -1,7 +1,5 @@
 """The reason why `etcd.extra` refuses a flag is true."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

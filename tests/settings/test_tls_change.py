@@ -1,7 +1,5 @@
 """What the settings of each step in a change of the TLS mode lead to."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -7,8 +7,6 @@ With `--as-in-tests`, a seed gives the same fleet and walk as in the tests (see 
 time, so they do not depend on the machine's load.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import time

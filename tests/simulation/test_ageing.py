@@ -1,7 +1,5 @@
 """The simulated AWS forgets as the real one does, and an aged cluster has what months leave behind."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

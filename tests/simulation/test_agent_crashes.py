@@ -1,7 +1,5 @@
 """An agent may be killed at any moment: etcd keeps serving, and the next agent continues the work."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.kit.selection import crash_points, only

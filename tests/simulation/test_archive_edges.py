@@ -1,7 +1,5 @@
 """The edge cases of `agent.archive`, on archives that a test builds. No agent runs a round."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import timedelta

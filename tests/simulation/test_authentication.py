@@ -1,7 +1,5 @@
 """etcd's authentication: what a login needs, and what the agents do without one."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.decision.reasons import Reason

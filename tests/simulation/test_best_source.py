@@ -1,7 +1,5 @@
 """A recovery takes the best data that exists: a passing fault delays it, and only damage makes it take less."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Certificates that the agents issue: one authority, timely renewal, and rotation with one restart at a time."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """The bucket's settings change around a cluster, and stop only what they endanger."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.bucket.log_archive import ShippingState

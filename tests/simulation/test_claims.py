@@ -1,7 +1,5 @@
 """What status says of clients and of a loss of all disks is true, and the checks in `claims` notice if it is not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The operators' commands, typed into the simulation."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

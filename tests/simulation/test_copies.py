@@ -1,7 +1,5 @@
 """The simulator's forked copies of the world."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 

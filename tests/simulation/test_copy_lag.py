@@ -1,7 +1,5 @@
 """What the agents say of a copy whose objects arrive late, fail, or predate the replication."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from datetime import timedelta

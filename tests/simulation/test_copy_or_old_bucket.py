@@ -1,7 +1,5 @@
 """`recover --from-copy` takes the newest data that it can reach, at either site."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.bucket.sites import COPY_TAG

@@ -1,7 +1,5 @@
 """An etcd that cannot run: the agent replaces the member or the instance, or alerts the operator."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """An operator or a lifecycle rule deletes chunks or snapshots that a recovery would need."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

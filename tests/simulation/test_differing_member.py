@@ -1,7 +1,5 @@
 """A bug of etcd leaves one member with other data than the majority. No simulation may call a sound one different."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """The DNS records follow the voters, and are never emptied."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.scenes.dns_scenarios import NAMES, published, serving

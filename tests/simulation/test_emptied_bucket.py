@@ -1,7 +1,5 @@
 """The bucket loses its records beside a living cluster: members restart, and `recover --records` writes them anew."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from itertools import count

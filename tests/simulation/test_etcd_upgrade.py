@@ -1,7 +1,5 @@
 """Upgrades and downgrades of etcd's minor version, by new instances and in place."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

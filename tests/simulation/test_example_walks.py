@@ -1,7 +1,5 @@
 """Random walks with the production example's settings, among whose faults are those that its settings act on."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 A profile hook raises it, so the code under test is the unchanged code.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A kept volume's quarantine over many recoveries: what expires, and what stays."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Collection
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Disks that refuse writes: no instance retries in silence, and a failed kept volume ends up retired."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.decision.reasons import Reason

@@ -1,7 +1,5 @@
 """Gaps in EC2's answers, clock steps and copies must not make a member or a cluster look dead."""
 
-from __future__ import annotations
-
 from copy import copy
 
 import pytest

@@ -1,7 +1,5 @@
 """Every fault once, just before a termination that makes kept volumes move. Random walks seldom meet these pairs."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator
 

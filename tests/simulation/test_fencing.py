@@ -1,7 +1,5 @@
 """How soon the members of a replaced generation stop, and what the operator is told until then."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

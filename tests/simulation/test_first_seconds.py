@@ -1,7 +1,5 @@
 """A generation's first seconds: how soon its writes are in the bucket, and what happens if all disks go before."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 import pytest

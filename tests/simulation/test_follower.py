@@ -1,7 +1,5 @@
 """Outages that an operator ends by following `status`. The random walks meet these in any combination."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The next record uses the source that `recover` has forecast, and reaches at least the promised revision."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

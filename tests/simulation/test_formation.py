@@ -1,7 +1,5 @@
 """Agents form exactly one first cluster, in any start order and despite crashes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """`adopt` and `release` with the real steps and the real agents. `unmanaged` lists the guarantees that are checked."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A failed heartbeat blocks no other action, and a voter that a hook keeps waits for its replacement."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """During a hold, every change waits for the release."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

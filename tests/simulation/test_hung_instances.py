@@ -3,8 +3,6 @@
 The role may not reboot them here, so the grace counts as if there were no reboots. `test_revival.py` has those.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -4,8 +4,6 @@ Dead members elsewhere are replaced meanwhile. A first generation, and the proof
 listing.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.ids import InstanceId

@@ -4,8 +4,6 @@ An undisturbed run finds the writes, so a new one is tested too. After the fault
 lines say, or after a kill what the manual says.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import partial

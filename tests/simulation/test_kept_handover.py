@@ -1,7 +1,5 @@
 """Instances with kept volumes end during a handover. The cluster serves again, with every write."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.bucket.handover import Phase

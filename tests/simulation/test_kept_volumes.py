@@ -1,7 +1,5 @@
 """Kept volumes over time: moves, total losses, zones, copies, refreshes, and deaths between any two steps."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.decision.reasons import Reason

@@ -1,7 +1,5 @@
 """The log archive in a whole fleet: shipping, gaps, rollbacks, expiry and recovery. See `archive_promises`."""
 
-from __future__ import annotations
-
 import random
 import re
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Each test tries one moment after the other, until the activity ends before the agent dies. So no step is left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import count
 

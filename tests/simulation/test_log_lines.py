@@ -1,7 +1,5 @@
 """A trouble that lasts costs each agent at most ten log lines. `make bad-day` checks short ones in the lab."""
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from collections.abc import Callable

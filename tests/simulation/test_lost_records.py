@@ -1,7 +1,5 @@
 """`recover` gets a cluster its data back when the newest record is invalid, or is lost together with the quorum."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """After a recovery, status names two times, and every lost write was acknowledged between them."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.scenes.archive_scenarios import archived

@@ -1,7 +1,5 @@
 """Defragmentation runs on one member at a time, on the leader last, and only in a healthy cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime, timedelta
 

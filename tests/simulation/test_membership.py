@@ -1,7 +1,5 @@
 """The membership of a formed cluster through reboots, address changes, losses and scaling."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Commands that stall or lose their credentials. `mishaps` lets the walks do the same at random."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """A recovery waits for a kept volume. An operator takes the steps that `status` gives, and the cluster returns."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.decision.advice import Do, Step

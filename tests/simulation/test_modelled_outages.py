@@ -1,7 +1,5 @@
 """The outages of the production example are no longer than the manual says, and its deadlines no shorter."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.simulator.boots import Fate

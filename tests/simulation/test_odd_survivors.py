@@ -1,7 +1,5 @@
 """Recovery with unusual surviving members: damaged data, empty logs, outdated member lists, a hanging etcd."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.ids import InstanceId

@@ -1,7 +1,5 @@
 """A cluster that is months old recovers as fast as its control, whose group never forgets a termination."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """Repairs do not depend on any single agent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

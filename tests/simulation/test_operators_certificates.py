@@ -1,7 +1,5 @@
 """An operator's own certificates: they expire while connections live on, and their authorities change."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.decide.clients.readiness import why_not_ready

@@ -1,7 +1,5 @@
 """A recovery waits only for what is unknown. The times are virtual, and include the simulation's slow tasks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """No failure of a service, and no wrong answer from one, changes a healthy cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

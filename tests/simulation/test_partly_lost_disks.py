@@ -1,7 +1,5 @@
 """Instances lose only etcd's data, or only the agent's files."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.scenes.scenarios import (

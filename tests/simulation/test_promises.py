@@ -1,7 +1,5 @@
 """The simulator's checks that no mutant of the agent triggers. Each test forces one to fail."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The new site of a planned move: it takes writes from its first moment, and alerts only if the move is abandoned."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.decision.reasons import Reason

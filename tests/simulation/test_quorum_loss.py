@@ -1,7 +1,5 @@
 """A quorum that may come back: no new generation starts, and no write is lost when it returns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta

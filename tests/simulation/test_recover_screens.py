@@ -1,7 +1,5 @@
 """What `recover --dry-run` says of simulated fleets, and that its first advice loses nothing."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """After a permanent loss of quorum, the next generation starts from the most complete data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

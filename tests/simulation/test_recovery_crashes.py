@@ -1,7 +1,5 @@
 """An agent may die at any step of a recovery. It or another agent continues from the stored state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 

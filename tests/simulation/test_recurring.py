@@ -1,7 +1,5 @@
 """Status names kills and elections that recur, and stays silent about planned work."""
 
-from __future__ import annotations
-
 from tests.simulation.scenes.scenarios import backed_up, the_leader
 from tests.simulation.simulator.operators.commands import type_command
 from tests.simulation.simulator.status import keep_refreshing

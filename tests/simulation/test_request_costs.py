@@ -1,7 +1,5 @@
 """The number of AWS calls that a cluster makes when nothing happens."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """`restart`, typed on the operator's own machine. `working_quorum` and `command_promises` judge every stop."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

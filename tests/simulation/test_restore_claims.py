@@ -1,7 +1,5 @@
 """A recovered generation forms as soon as a quorum of its initial members can start, whatever the third one does."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """`recover --from-copy`, `--planned` and `--as-of`: the order of their writes, and what precedes the first one."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

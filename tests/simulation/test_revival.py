@@ -1,7 +1,5 @@
 """Most instances of the production example are stopped or hang, and the agents start or reboot them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

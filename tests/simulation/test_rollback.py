@@ -1,7 +1,5 @@
 """After a rollback of the disks, snapshots and recovery follow the current history."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

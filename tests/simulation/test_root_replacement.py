@@ -1,7 +1,5 @@
 """Root volume replacement: a member stays, or leaves first if its data is on the root volume."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """S3 answers half of all requests with 503: a first cluster forms within 30 s, and a recovery within a minute."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.kit.selection import only

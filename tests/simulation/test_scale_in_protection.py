@@ -1,7 +1,5 @@
 """Voters are protected from scale-in only while the quorum needs each of them."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.scenes.scenarios import Begin, seeds, whole

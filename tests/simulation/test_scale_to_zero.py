@@ -1,7 +1,5 @@
 """Scaling to zero with lifecycle hooks: every instance terminates, and the next fleet has every write."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.decision.tasks import TaskRunning

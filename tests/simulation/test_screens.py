@@ -1,7 +1,5 @@
 """No screen shows a class name, a rule name or an enum's raw value, in any state of a simulated outage."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A cluster shares its account: EC2's quota with every other caller, and sometimes its tag with other servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.aws.fleet import Group

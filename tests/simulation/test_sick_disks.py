@@ -1,7 +1,5 @@
 """Disks that hang or are slow, under members that still answer. `working_quorum` judges every action."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

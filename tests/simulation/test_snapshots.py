@@ -1,7 +1,5 @@
 """Snapshots of a healthy cluster: which member takes them, what they cost, and which ones expire."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult

@@ -1,7 +1,5 @@
 """Stopped instances of the production example are started again. IMDS then has no lifecycle state for them."""
 
-from __future__ import annotations
-
 from tests.simulation.scenes.scenarios import Begin, a_follower, whole
 from tests.simulation.simulator.boots import Fate
 from tools.bench.modelled_group import AUTOSCALING, Fault, ModelledSim

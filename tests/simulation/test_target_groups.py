@@ -1,7 +1,5 @@
 """An instance is in the target groups while its member serves, and deregisters before the member leaves."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A terminating member leaves in time, survives a crash at any step, and takes no needed data with it."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

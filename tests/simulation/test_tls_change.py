@@ -1,7 +1,5 @@
 """Faults in the middle of a change of the TLS mode."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

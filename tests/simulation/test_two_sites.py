@@ -1,7 +1,5 @@
 """What the agents of each site do and say after `recover --from-copy`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What the agents say when backups are deleted, and that they say nothing when backups only expire."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Instances race for kept volumes, on an EC2 that lags, loses replies and gets stuck, and are killed at any point."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta

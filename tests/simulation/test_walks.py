@@ -1,7 +1,5 @@
 """Random walks through all faults, and the tools that run and shrink them. `make simulate` runs more seeds."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

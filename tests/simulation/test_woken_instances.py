@@ -1,7 +1,5 @@
 """Hung instances of the production example wake up, in each phase of their replacement."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import combinations, product
 

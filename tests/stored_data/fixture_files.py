@@ -13,8 +13,6 @@ GNU tar does the work, because Python's `tarfile` rounds modification times. A q
 while they are exact.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import asdict, dataclass

@@ -4,8 +4,6 @@ Several readers take an invalid document for a missing one, or ignore a field th
 counts as opened only if the value that was read, when it is written again, has every stored field with its value.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 The fixtures age, so nothing here may depend on today's date. contributing/releasing.md says how to make the next ones.
 """
 
-from __future__ import annotations
-
 import base64
 import importlib
 import inspect

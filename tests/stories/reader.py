@@ -12,8 +12,6 @@ A step is one line, and an unknown line raises `Unread`. `verbs` defines the sen
 of slots for values, such as `{count}`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

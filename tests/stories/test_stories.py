@@ -1,7 +1,5 @@
 """Run each story in the simulation, which checks its guarantees at every step, and test the parser."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

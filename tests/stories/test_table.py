@@ -1,7 +1,5 @@
 """The table in README.md agrees with the stories and the tests."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

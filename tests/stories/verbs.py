@@ -4,8 +4,6 @@
 last time at which the cluster was whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime

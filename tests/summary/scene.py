@@ -1,7 +1,5 @@
 """Real summarisers that ask each other through JSON, with a fake etcd, the simulation's AWS and a manual clock."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """The row `endpoint` of `status`: where clients connect, and whether TLS and authentication are on."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Which problems raise the CloudWatch alarm, and which agent sends its metric. No operator looks at these summaries."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """An instance that boots is said to boot, for a limited time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

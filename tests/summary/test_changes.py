@@ -1,7 +1,5 @@
 """The history says why an instance ended, and has each silence once."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

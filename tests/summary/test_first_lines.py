@@ -1,7 +1,5 @@
 """The first line of `status` is short for any problem, and the second agrees with the rows."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """The advice and the facts in another agent's view."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

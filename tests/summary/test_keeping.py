@@ -1,7 +1,5 @@
 """Which changes an agent copies to the bucket, and what that costs."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """How many seconds of writes would be lost, and what the summary says of the log archive."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """An outage keeps its starting time while instances come and go."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from agent.model.aws.fleet import InstanceState

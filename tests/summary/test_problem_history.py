@@ -1,7 +1,5 @@
 """The agents record one beginning and one end of each problem that degrades the cluster."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The table of problems agrees with the alerts and the runbook, and is the only source of labels."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

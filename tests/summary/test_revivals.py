@@ -1,7 +1,5 @@
 """Status says what the agents try for a stopped or hung majority, and advises an operator only once that has failed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

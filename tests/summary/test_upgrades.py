@@ -1,7 +1,5 @@
 """The history names each upgrade, in place or by a replacement, and each edit of a settings file."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.summary.upgrades import Upgrades

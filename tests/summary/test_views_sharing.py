@@ -1,7 +1,5 @@
 """The agents agree on the summary and its history, and call AWS for it only when they must."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

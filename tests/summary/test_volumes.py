@@ -1,7 +1,5 @@
 """What `status`, the page, `plan` and the metrics say about kept volumes."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import timedelta

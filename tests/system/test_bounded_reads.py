@@ -1,7 +1,5 @@
 """Files and answers that are too large, too deep or endless are refused, and bounds.md names each limit."""
 
-from __future__ import annotations
-
 import os
 import re
 import time

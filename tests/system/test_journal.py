@@ -1,7 +1,5 @@
 """journald's native protocol, against a socket that the test reads as journald does."""
 
-from __future__ import annotations
-
 import array
 import os
 import socket

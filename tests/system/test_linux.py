@@ -1,7 +1,5 @@
 """The agent works on a build of Python that lacks newer system calls, as conda-forge's do."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Any bytes are shown as one word that a shell reads back as the same bytes."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

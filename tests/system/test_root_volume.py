@@ -1,7 +1,5 @@
 """Whether a folder is on the root volume, judged from mount tables and block devices as on EC2."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """How the kernel's routing tables decide the way to IMDS and AWS, and what botocore is configured with."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Network
 from pathlib import Path
 

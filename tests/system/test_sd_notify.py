@@ -1,7 +1,5 @@
 """sd_notify, against a socket that the test reads as systemd does."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

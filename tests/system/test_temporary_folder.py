@@ -1,7 +1,5 @@
 """Large temporary files go to a disk, and to the folder whose room was checked. /tmp is often in memory."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

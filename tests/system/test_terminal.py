@@ -1,7 +1,5 @@
 """The filter of the output streams."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

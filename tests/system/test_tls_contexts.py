@@ -1,7 +1,5 @@
 """Every client accepts the TLS files that etcd accepts, and names a key that etcd cannot use."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The comparison of real members, and the snapshot task beside one that differs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

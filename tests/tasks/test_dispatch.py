@@ -1,7 +1,5 @@
 """The tasks against real etcd and moto's S3: snapshots, rescues, restores and restore tests, also when killed."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import random

@@ -1,7 +1,5 @@
 """A backup gives the cluster that there was, on real etcd: its size, its alarms, its version and its downgrade."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext

@@ -1,7 +1,5 @@
 """A rescue that is prepared beside a running etcd without a leader, and the copy that a survivor keeps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

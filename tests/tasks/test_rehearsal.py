@@ -1,7 +1,5 @@
 """What stops a recovery's restore also fails the restore test, which then blames the instance and not the snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 A crash between two writes is staged: a file from before the second write is put back.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

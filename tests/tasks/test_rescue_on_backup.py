@@ -1,7 +1,5 @@
 """The rescue of a member whose database is damaged, and whose raft log is intact, on real etcd."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

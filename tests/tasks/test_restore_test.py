@@ -1,7 +1,5 @@
 """What scheduled snapshots and restore tests cost the members, and what the tests find."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Callable, Generator, Iterator

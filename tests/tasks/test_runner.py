@@ -1,7 +1,5 @@
 """The task runner: one task at a time on its own thread, and its state during and after the task."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 This covers what decisions depend on: the disk and the bucket after a task, and which failures are final.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from dataclasses import replace

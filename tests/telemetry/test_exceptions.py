@@ -1,7 +1,5 @@
 """Unexpected exceptions: each is counted, a distinct one is logged once, and one in a metric costs only that."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
 from typing import Any

@@ -6,8 +6,6 @@ agents. A new name needs no entry until it is released. `tests/summary/test_rele
 and the summary.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import fields, is_dataclass

@@ -1,7 +1,5 @@
 """The gauges that derive from a round: their values, when they are unknown, and when they keep the last value."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from math import nan

@@ -1,7 +1,5 @@
 """What repeats is logged once, and what is new is never hidden by it."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """The Reporter: it logs each change once, and answers `/status` and `/readyz`."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The pages that the agent serves: every link leads somewhere, and no route leads out of docs/."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The shipper's states are logged without floods."""
 
-from __future__ import annotations
-
 import logging
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """The log says once that a member is silent, and once that this has ended."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass, field
 from datetime import timedelta

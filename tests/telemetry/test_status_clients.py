@@ -1,7 +1,5 @@
 """The agent's port answers health checks beside idle, slow and many clients, with and without TLS."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading

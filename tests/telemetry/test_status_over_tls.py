@@ -1,7 +1,5 @@
 """The status server over TLS: the same pages, with files that are read anew when they change."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What `status` says about etcd's version."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An instance that issues its certificates in a folder, and a server that names the authorities it trusts."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The fixtures of an empty store of authorities in moto's Parameter Store."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from uuid import uuid4
 

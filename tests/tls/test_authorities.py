@@ -1,7 +1,5 @@
 """Certificate authorities in moto's Parameter Store: created once, read completely, and never replaced."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from datetime import timedelta

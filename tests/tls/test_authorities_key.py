@@ -1,7 +1,5 @@
 """Which KMS key an authority has, what `doctor` says of it, and the errors of a key that cannot be used."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 

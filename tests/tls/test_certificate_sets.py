@@ -1,7 +1,5 @@
 """Where the keys are: never on the data volume if the unit has a state directory, and always behind the same link."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

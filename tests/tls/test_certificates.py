@@ -1,7 +1,5 @@
 """This instance's certificates on disk, and how the authorities that a server trusts are read from its handshake."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The real and the simulated certificate clients behave alike."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """etcd's HTTP gateway with the cluster's authority: which certificates it takes, as which user, and its metrics."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

@@ -1,7 +1,5 @@
 """The CAs that the agent passes on from an operator's file: to clients, to commands, and to a combined bundle."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

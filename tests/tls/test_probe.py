@@ -1,7 +1,5 @@
 """The probe of new connections: what it reads from the TLS files, and its handshakes with real etcd."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Each instance has one address for readers of the fleet: the one at which this instance reaches its etcd."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Every request to the cluster's bucket names its owner, and the bucket's own content never says who that is."""
 
-from __future__ import annotations
-
 import json
 import random
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """What the wiring asks of IMDS, and when it refuses. IMDS is the lab's on loopback, and AWS is never called."""
 
-from __future__ import annotations
-
 import os
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What an agent reads of its own programs and disk."""
 
-from __future__ import annotations
-
 import argparse
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reading another agent's settings from its `/status`, over loopback."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

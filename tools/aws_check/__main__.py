@@ -4,8 +4,6 @@ It asks before it spends money. Whatever happens after that, a failure or Ctrl-C
 own test runs the same program against the emulated AWS: `--endpoint` is the only difference.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Whether the account can launch the check's instances: their type, the vCPU quota and the account's plan."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads a CloudWatch alarm of the module: its state, and the data points that it judges."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """What the project assumes of AWS. The report gives each a verdict."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 MOST_DETOUR_S = 180

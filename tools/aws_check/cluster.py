@@ -3,8 +3,6 @@
 A read of etcd that got no answer returns None, and the caller retries.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Each call has a new connection, so a load balancer chooses a member for each. A read that got no answer returns None.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Measures AWS's share of each event apart, in the phases that `make bench` models with assumed delays."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -1,7 +1,5 @@
 """Where the check runs: the VPC and its subnets, the image, and whether this machine reaches them. Changes nothing."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What the example costs, by parts. `python -m tools.aws_check.prices` prints the table of costs.md."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Gives the check's cluster the setup of `terraform-example/production`, and tells whether it has that setup."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """What the check found, in Markdown. It names no account and no person, whatever AWS wrote into a message."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What the check does to its cluster. Each scenario begins and ends with three voters, so it can run alone."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

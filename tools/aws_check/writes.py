@@ -1,7 +1,5 @@
 """The client that writes through each event, and the account of its writes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Sequence
 

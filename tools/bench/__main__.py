@@ -22,8 +22,6 @@ Machines are noisy: compare the ratios of one run, in which the two sides take t
 it drops a first round. The rows go into dist/bench/results.md, or into docs/reference/benchmarks.md.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import sys

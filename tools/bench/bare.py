@@ -1,7 +1,5 @@
 """Etcd without an agent, for comparison: the best that perfect knowledge can do, by hand."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

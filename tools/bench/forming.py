@@ -10,8 +10,6 @@ A peer is an executable that is called with a folder, forms three members whose 
 line, separated by spaces, as soon as it knows them, and runs until SIGTERM.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

@@ -4,8 +4,6 @@ Each size has an etcd and a snapshot of its own. Before each run, all keys are d
 After it, etcd must have every key, or the benchmark fails.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What three agents cost while nothing happens: processor, memory and calls to AWS."""
 
-from __future__ import annotations
-
 import sys
 import tempfile
 import time

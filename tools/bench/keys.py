@@ -5,8 +5,6 @@ to `tools.bench.sink`, which keeps it in memory. etcd ends before the first comm
 A command's totals must equal etcd's own, or the benchmark fails.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -4,8 +4,6 @@ All requests go to the follower whose agent takes the snapshots and tests them. 
 waiting for answers, so a pause counts once for each request that it delays. The agents do the work on their schedule.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

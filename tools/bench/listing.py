@@ -1,7 +1,5 @@
 """`clusters` with 50 clusters, of which some or all cannot be reached."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

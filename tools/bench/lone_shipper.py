@@ -5,8 +5,6 @@
 The agent's loop makes the assignments, with or without the log archive. Here the parent process makes them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import pickle
 import subprocess

@@ -3,8 +3,6 @@
 The scenarios are those of the lab tests, at a higher rate and with more rounds. They check for lost writes here too.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 import time

@@ -8,8 +8,6 @@ The agents are the real ones, and nothing here acts for them. The group behaves 
 - A terminating hook begins after the deregistration, and times out without heartbeats. Then the instance shuts down.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from datetime import timedelta

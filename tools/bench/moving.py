@@ -5,8 +5,6 @@ new instance's etcd is a voter that answers a linearizable read. For a join, the
 launch, and the old member is already removed. A moved etcd first reads all of its raft log, so that size is noted too.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import tempfile

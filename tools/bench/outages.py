@@ -1,7 +1,5 @@
 """The minutes of an outage as clients of the production example will see them, with AWS's delays modelled."""
 
-from __future__ import annotations
-
 import math
 
 from agent.model.decision.reasons import Reason

@@ -5,8 +5,6 @@ etcd, because it makes the quorum. Work that is done ahead, such as a download b
 Moments are seconds of the wall clock, which the whole lab shares.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What the kernel says of a process: when it began, what it used, what it holds."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import resource

@@ -11,8 +11,6 @@ After each recovery, every member must have the data from before it. Restore tes
     python -m tools.bench.recovering 100 two replay      one round with 100 MB, and the agents' logs on one time axis
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -8,8 +8,6 @@ recovery all instances are terminated, and whatever the bucket has gained since 
 of the last new agent to the first write. Each recovery prints the agents' logs on one time axis.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import os

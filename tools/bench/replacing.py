@@ -5,8 +5,6 @@ takes longer than that. By hand, with perfect knowledge and without a moment's t
 start it, and promote it once it serves. Both sides are watched from outside, in the same way.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import tempfile

@@ -11,8 +11,6 @@ While the log is written the agents are stopped, and this process steps the real
 1,000 entries, however fast etcd takes them, and no snapshot in between.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

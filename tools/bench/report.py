@@ -1,7 +1,5 @@
 """A benchmark's rows as a table for the terminal and a section of a page."""
 
-from __future__ import annotations
-
 import re
 import statistics
 from collections.abc import Sequence

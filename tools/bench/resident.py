@@ -7,8 +7,6 @@ instead of zstd), `restore N ROOT NAME PEER_URL TOKEN` and `drop N`, where N is 
 the peak since the previous answer.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

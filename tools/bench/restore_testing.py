@@ -1,7 +1,5 @@
 """What one restore test takes of a large database, with authentication, compactions and the default limits."""
 
-from __future__ import annotations
-
 import re
 import tempfile
 import time

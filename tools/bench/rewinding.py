@@ -4,8 +4,6 @@ For each size, one etcd is filled and gives a snapshot. Then this process steps 
 one after the other. etcd ends before the first command starts. Both commands must store the expected revision.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import subprocess

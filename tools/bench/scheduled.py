@@ -1,7 +1,5 @@
 """A large cluster in the lab, in which a benchmark makes one agent's scheduled work due by a setting."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

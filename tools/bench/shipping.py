@@ -4,8 +4,6 @@ Three members of real etcd, a shipper beside one follower and a standby beside t
 Both reach `tools.bench.sink` through botocore. The client writes to the leader.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 import time

@@ -7,8 +7,6 @@ It is truthful about checksums (CRC32 of every part as it came, and S3's composi
 and `If-Match`; it knows no authentication, and no errors of S3's but the few below.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib

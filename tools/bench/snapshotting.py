@@ -5,8 +5,6 @@ already, as the agent is; by hand it is `etcdctl snapshot save` and `aws s3 cp`,
 restore` and etcd. They take turns. `aws` is `.cache/awscli/bin/aws` (`make awscli`), or BENCH_AWS.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

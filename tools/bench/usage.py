@@ -1,7 +1,5 @@
 """The processor time and the disk writes of several processes. Unlike seconds, they mean much on a busy machine too."""
 
-from __future__ import annotations
-
 import resource
 import threading
 import time

@@ -1,7 +1,5 @@
 """The values that the benchmarks of the log archive and of recoveries write."""
 
-from __future__ import annotations
-
 import os
 import random
 

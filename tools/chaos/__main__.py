@@ -9,8 +9,6 @@ Every run begins with a fresh lab of its own. The report goes to dist/chaos. Exi
 if any run failed; its lab's files and its ledger stay in .cache/chaos.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

@@ -4,8 +4,6 @@ libfaketime lies to the agents alone: etcd asks the kernel without the C library
 `true_sleeps.c` goes before it: needs a C compiler.
 """
 
-from __future__ import annotations
-
 import subprocess
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

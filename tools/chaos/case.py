@@ -4,8 +4,6 @@ A case's function does harm and fixes what it broke around the cluster; the runn
 again, and the checker judges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum

@@ -1,7 +1,5 @@
 """Every case, in the order of the document."""
 
-from __future__ import annotations
-
 from tools.chaos import (
     by_the_clock,
     in_a_hooked_group,

@@ -4,8 +4,6 @@ With `tls.mode = "files"` all machines share the members' files, like a volume o
 The clients' certificate is always valid, so every refusal is caused by a member's certificate.
 """
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import dataclass
 from datetime import timedelta

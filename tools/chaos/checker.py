@@ -13,8 +13,6 @@ and is bumped past its revisions. Everything after the horizon is lost as one pi
 The checker is pure. A history without writes has no violations, so the caller must require enough writes.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping

@@ -9,8 +9,6 @@ reads, shared registers, and whether a failure was definite.
 - The crowd starts and stops clients as the lab's machines come and go.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

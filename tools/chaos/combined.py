@@ -5,8 +5,6 @@ counted by the disks that the blows can have taken from the three: one leaves a 
 leave the snapshot.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack

@@ -1,7 +1,5 @@
 """Small histories for the tests of both judges."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ value to a shared register and to a ledger key that no other write uses. So each
 under the revision of its acknowledgement.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass

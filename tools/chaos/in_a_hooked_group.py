@@ -4,8 +4,6 @@ A terminating member has time to hand over, so no case may lose a write. At zero
 bucket before its instance is terminated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from agent.lab.client import Instance

@@ -1,7 +1,5 @@
 """Cases that befall AWS: throttled, stale or lying answers, storms and outages of S3, also across a recovery."""
 
-from __future__ import annotations
-
 from tools.chaos.case import Case, with_one_disk, without_disks
 from tools.chaos.scene import Scene
 

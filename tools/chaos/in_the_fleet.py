@@ -1,7 +1,5 @@
 """Cases that befall the fleet: replacements that race, scaling, an instance refresh, and a rescuer that dies."""
 
-from __future__ import annotations
-
 from tests.kit.lab.recovery import wait_snapshot
 from tests.kit.lab.rescue_steps import ABOUT_TO_RECORD, COMMITTED, RECORDED, UPLOADED, UPLOADING, die_at, kill_agent
 from tools.chaos.case import Case, Next, with_one_disk, without_disks

@@ -8,8 +8,6 @@ led (`tools.chaos.relay`). Clients are no machines and are never met: what a cut
 Each `with` block has its own nft table, which is deleted at its end. Raises LabError without root and nft.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import subprocess

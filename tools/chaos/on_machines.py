@@ -3,8 +3,6 @@
 The first eight are etcd-cloud-operator's.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import time

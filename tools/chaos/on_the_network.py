@@ -1,7 +1,5 @@
 """Cases that befall links: between members, in one direction, late, with losses; to AWS and to clients."""
 
-from __future__ import annotations
-
 from tools.chaos import network
 from tools.chaos.case import Case, with_one_disk
 from tools.chaos.scene import Scene

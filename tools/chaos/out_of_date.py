@@ -7,8 +7,6 @@ The clients' certificate is always valid, and they refuse the members' expired o
 so a case's RTO includes the whole time until the renewal.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager

@@ -3,8 +3,6 @@
 Only a clean exit is a pass. A search that times out, an unreadable ledger and a crash are violations.
 """
 
-from __future__ import annotations
-
 import fcntl
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ The members' certificates live for a minute, so that they are renewed under load
 of them: the new bundle after the first step, a new certificate after the second. So none of it may cost a write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from tests.kit.lab.own_authority import all_members, by_operator, tls_status

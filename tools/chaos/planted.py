@@ -1,7 +1,5 @@
 """Violations to plant in a correct history, each under the name that the outside judge must report."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -5,8 +5,6 @@
 Prints a line when it listens. It gets the original destination of a redirected connection from the kernel.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

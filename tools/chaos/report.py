@@ -3,8 +3,6 @@
 They cover the last runs of every case, failed or not. Nothing in them is written by hand.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The agents and etcd are real. A failed run keeps its lab's files and its ledger. Nothing is retried.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

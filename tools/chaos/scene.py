@@ -4,8 +4,6 @@ An operation returns when it is done, not when the cluster has recovered. A case
 around the cluster: in AWS, in the network, and stopped processes.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

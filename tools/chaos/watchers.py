@@ -6,8 +6,6 @@
 - It never leaves a stream for being quiet, and it filters nothing: either would hide what the judge looks for.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import socket

@@ -8,8 +8,6 @@ A mutant that survives shows a gap in the tests, and the exit code is 1. The con
 pass every test that a mutant names.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterable

@@ -36,8 +36,6 @@ A change must match exactly one place, or it raises `StaleMutant`. Changes apply
 one before. Mention as few local variables as possible, and never the text of a message.
 """
 
-from __future__ import annotations
-
 import ast
 import copy
 from collections.abc import Callable, Iterable, Iterator, Sequence

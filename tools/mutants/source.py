@@ -1,7 +1,5 @@
 """Find the agent's functions and the tests by name, and write changed functions back into their modules' text."""
 
-from __future__ import annotations
-
 import ast
 import builtins
 import difflib

@@ -1,7 +1,5 @@
 """One trial: copy the agent and its tests to a temporary folder, apply a mutant, and run tests until one fails."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The page of commands, from the argument parsers. argparse's own formatting varies by version, so it is not used."""
 
-from __future__ import annotations
-
 import argparse
 import textwrap
 from collections import Counter

@@ -5,8 +5,6 @@
 It needs root and git's history. A scene that fails leaves its lab's files and its log in a temporary folder.
 """
 
-from __future__ import annotations
-
 import argparse
 import ctypes
 import shutil

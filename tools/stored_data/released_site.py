@@ -1,7 +1,5 @@
 """A lab in which only a release's agents and commands run, and the saving of what they have stored."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 Each scene ends with one instance, so that its fixture is small and the test needs only one etcd.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ A stopped run goes on with the cases that have no result, also on a later commit
 Exit code 1 unless the suites that were asked for have passed.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

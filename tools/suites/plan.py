@@ -3,8 +3,6 @@
 A suite is a target of the Makefile with its variables. A seed decides all that is drawn.
 """
 
-from __future__ import annotations
-
 import zlib
 
 SEEDS_APART = 1000

@@ -1,7 +1,5 @@
 """The options of pytest with which the Makefile chooses tests. Without them, pytest runs all that it is given."""
 
-from __future__ import annotations
-
 import argparse
 from collections import defaultdict
 from collections.abc import Generator

@@ -4,8 +4,6 @@
 - A case that failed runs again only on another commit, so a second run cannot hide a flaky one.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Divides tests, mutants and chaos cases into shards. Pure."""
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import re

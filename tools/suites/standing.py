@@ -1,7 +1,5 @@
 """What the results of the suites add up to, and the table of them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Places each test in one tier and one suite, by its kind. Pure. tests/README.md has these rules as a table."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from enum import Enum, IntEnum, auto

@@ -8,8 +8,6 @@ That state is a series of *entries*, of which the last has the handover's phase.
 members are being removed, by `adopt --back` or `release --finish`. In `HANDED_OVER` none of them is left.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator, Sequence
 from functools import partial

@@ -8,8 +8,6 @@ The bucket has the handover's *phase*, which says how far it has come, so a comm
 steps, warns of what they risk, and asks. `follow` then prints their progress.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

@@ -7,8 +7,6 @@ The *probe* here is no raft entry. It adds a learner at this instance's peer URL
 URL, and removes the learner again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace

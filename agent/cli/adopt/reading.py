@@ -4,8 +4,6 @@ The two sides are the fleet's members and the unmanaged ones. The *entry* is the
 its phase, and the unmanaged members with their URLs. `runner.py` calls `read_facts` before every step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 

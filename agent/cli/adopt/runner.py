@@ -7,8 +7,6 @@ The handover's state is the last *entry* in the bucket, which has its *phase*. E
 has its own phases (`goal.value`). Several operators may run commands at once, but each entry can be written only once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta

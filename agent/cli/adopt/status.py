@@ -5,8 +5,6 @@ with which their addresses are listed on a member's machine. `facts.entry` is th
 None if no handover has begun, and also in an adoption that has written only its record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from agent.cli.adopt.plan.steps import next_step

@@ -11,8 +11,6 @@ at its start, and this command's own test of whether authentication is on is a f
 So this module only warns. It never says that a client is prepared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict

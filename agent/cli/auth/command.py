@@ -7,8 +7,6 @@ A user logs in by a certificate, whose common name is the user's name, or by a p
 user and a role. Every agent needs a user with the role root, and so does this command.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

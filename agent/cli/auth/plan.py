@@ -7,8 +7,6 @@ An *administrator* is a user with the role root. An agent's `Credentials` name u
 common name of its certificate, and `login_user`, for which it has a password. A member's name is its instance's ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ The agent makes that test only at its start, and the alarm takes missing data as
 lost since then would go unnoticed, and the alarm would stay silent when it is needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from agent.aws.cloudwatch import put_metric

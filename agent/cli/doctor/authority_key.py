@@ -7,8 +7,6 @@ A rotation adds a CA with the next number, so several CAs may be trusted at once
 was stored. So a new `tls.kms_key_id` protects the cluster only once a rotation has ended the trust in the older CAs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

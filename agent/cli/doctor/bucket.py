@@ -4,8 +4,6 @@
 finding, `check` is the name that doctor shows, `found` is what it saw, and `impact` is what can go wrong as a result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

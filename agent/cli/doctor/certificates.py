@@ -10,8 +10,6 @@ To test that, each pair performs a mutual TLS handshake with itself, in memory. 
 key leaves this process.
 """
 
-from __future__ import annotations
-
 import ssl
 import stat
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -6,8 +6,6 @@ A wrong clock does two kinds of harm:
   takes the ages of objects from S3's clock, and durations from a monotonic clock.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Mapping

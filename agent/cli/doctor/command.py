@@ -1,7 +1,5 @@
 """`etcd-asg-agent doctor`: finds what would keep the agent from working on this machine, and says how to fix it."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 

@@ -7,8 +7,6 @@ In a versioned bucket, a deleted backup is still billed as an *old version*. For
 that old versions never expire, and Unknown that the bucket's versioning or lifecycle rules could not be read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 from itertools import islice

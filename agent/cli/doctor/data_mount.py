@@ -4,8 +4,6 @@ A volume that a script has mounted once is gone after a reboot. The units' `Requ
 and the agent starts on the empty mount point.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ The agent needs three steps, and the checks follow them:
 If a step fails, it gets a finding, and most checks that need its result are left out.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor

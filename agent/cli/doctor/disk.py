@@ -13,8 +13,6 @@ The measurement must not disturb a running etcd:
 - Its file has no name, so nothing is left behind however doctor exits. The file is never in etcd's data directory.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import stat

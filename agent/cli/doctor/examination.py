@@ -8,8 +8,6 @@ Subjects that need third-party libraries are imported late, so that a broken lib
 `installation.read` tries those libraries first, and lists the broken ones in `broken_imports`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path

@@ -3,8 +3,6 @@
 TLS keeps out hosts without a certificate. etcd's authentication limits what a client with a certificate may do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Reads the owner and mode of a file, for doctor's checks. A symbolic link is followed to its target."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import stat

@@ -5,8 +5,6 @@
 - Check names never change, because scripts and runbooks rely on them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A cluster serves without any of them, and an operator may leave one out on purpo
 and the running agent reports none. `hooks.py` has the lifecycle hooks, and `hazards.py` the settings that do harm.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Checks for the AWS settings of `agent.model.aws.hazards`, which can terminate several members at once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.aws.hazards import look

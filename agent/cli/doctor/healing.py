@@ -3,8 +3,6 @@
 The running agent makes the same checks for `status`. Both use `agent.model.aws.healing`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any

@@ -4,8 +4,6 @@ The running agent reports only a hook that it has seen and that is gone, because
 purpose, and must raise no alert. Doctor is a checklist, so it also warns of a hook that the group never had.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.cli.doctor.finding import Finding, ok, warning

@@ -7,8 +7,6 @@ etcd as its child instead, so etcd's unit and the rule are not needed.
 No third-party library is imported at the top: a library that cannot be imported must become a finding.
 """
 
-from __future__ import annotations
-
 import importlib
 import platform
 import pwd

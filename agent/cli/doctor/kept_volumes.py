@@ -8,8 +8,6 @@ Below, `named` is always the volume that the ID file names, and `mounted` the vo
 `examine_in_aws` for an instance.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Turns a failed read into an Unknown, so that the other checks can continue."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from agent.model.faults import Refused, Unavailable

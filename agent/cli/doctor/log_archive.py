@@ -4,8 +4,6 @@ It relies on what the running agents report, and makes no test of its own. A chu
 so a trial write would leave an object in the archive. A cluster works without the archive, so no finding is a failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

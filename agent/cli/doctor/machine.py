@@ -1,7 +1,5 @@
 """What several subjects need to know about this instance, read once."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ A `folder` is one of the two below the cluster's prefix in which backups expire:
 archive. `costs.py` uses the same facts to estimate what the old versions cost.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

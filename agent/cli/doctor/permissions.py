@@ -16,8 +16,6 @@ Nothing is changed. A write permission is tested only with a call that has no ef
 Other statements are reported as untried.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

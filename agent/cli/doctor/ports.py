@@ -7,8 +7,6 @@ The running etcd's limit of open files is checked here too.
 Only root can inspect the processes of other users. Without root, a socket's user is known, but its process may not be.
 """
 
-from __future__ import annotations
-
 import pwd
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@
 A test checks that docs/reference/costs.md has the figures of this module, so change both together.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import ceil
 

@@ -1,7 +1,5 @@
 """Turns a failed call to AWS into the fix for its likely cause. Every check that calls AWS uses this. Pure."""
 
-from __future__ import annotations
-
 from agent.model.commands import advised
 from agent.model.known import Unknown, UnknownReason
 

@@ -7,8 +7,6 @@ nothing to a service that stayed silent. Any answer proves the route, also a den
 `alarm.py` checks the route to CloudWatch, because only the groups' tags say whether that is needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import wait
 from datetime import timedelta

@@ -3,8 +3,6 @@
 The agent has its own user, sandbox and credentials, and makes real writes. So it meets faults that root's checks miss.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Checks that a recovery and a restore test fit on this instance, at the database's size and at its quota."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning

@@ -3,8 +3,6 @@
 The files are read directly, and systemd is not asked. So this also works in an image build, where it may not run.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -6,8 +6,6 @@ etcd's bugs come from two lists:
 - `agent.model.etcd.known_bugs` has further ones. It only informs the operator: the agent never acts on it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -12,8 +12,6 @@ Three values recur:
 The agents' password is never among the flags. It goes into the environment, which other users cannot see.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import Mapping, Sequence

@@ -8,8 +8,6 @@
 4. `stays_in_the_cluster` says whether the endpoints may get the agents' password.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ while the database is full. A member that does not answer is left out. The resul
 addresses, the member list and the members' statuses. `plan.py` chooses the endpoints from it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import closing
 from functools import partial

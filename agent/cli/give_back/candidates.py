@@ -4,8 +4,6 @@ Only a database shows what an entry has changed, and only since its last compact
 download, and perhaps a replay. So the log archive is scanned first, one stretch (`stretches.py`) at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@ command searches for it (`--namespace`). It is read from a *copy*: a temporary d
 downloaded snapshot or the result of a replay. A copy has a history, so the source is a copy at one of its revisions.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -5,8 +5,6 @@
 the comparison need not read all keys at one revision, and clients may write during it and during the prompt.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -14,8 +14,6 @@ If the command changes to another member, the watches move there too. Each resum
 none.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable, Iterator, Sequence

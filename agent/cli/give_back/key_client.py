@@ -3,8 +3,6 @@
 Each method calls the one member at `endpoint`. `members.py` chooses that member, and repeats a failed read at another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from datetime import timedelta

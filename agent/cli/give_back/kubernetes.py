@@ -11,8 +11,6 @@ encrypted and cannot be read here.
 which order, the object can be written back. Values are never encoded: they are written back as they were.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from datetime import UTC, datetime

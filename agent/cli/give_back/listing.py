@@ -8,8 +8,6 @@ database does: its history has every deletion since its last compaction. So the 
 3. Read the deletions from that history. The command that undoes one gives back the revision just before it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime

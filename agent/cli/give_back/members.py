@@ -7,8 +7,6 @@ A failed read is repeated at the next member that serves. A write is sent only o
 still commit. The caller must then call `move`, and read the keys to find out what has happened.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress

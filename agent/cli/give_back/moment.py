@@ -8,8 +8,6 @@ Say the Namespace was created at revision 10, got its deletionTimestamp at 50, a
 49. The versions come from the history of one database. If that shows no moment, `search.py` tries an older database.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime

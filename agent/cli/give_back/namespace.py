@@ -11,8 +11,6 @@ cluster has at the same key. It writes nothing. Two kinds of object are left out
 Anything else that may go wrong, such as a missing volume, only becomes a note for the operator.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

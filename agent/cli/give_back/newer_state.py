@@ -11,8 +11,6 @@ A key *counts* in a state if the command would write it from there: the cluster 
 another value. Keys with a lease count only if the operator has asked for them: clients write them all the time.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext

@@ -12,8 +12,6 @@ at 10:30. The state of 10:29 is then the better source. The check has three step
 This is only advice. No failure stops the command, and the search has a time limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field

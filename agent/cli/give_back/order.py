@@ -19,8 +19,6 @@ object of that name. An object is *lost* if Kubernetes would delete it again, be
 A namespace may have more objects than fit into memory. So the order is worked out in SQLite, in tables on disk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from enum import IntEnum, auto
 from typing import NamedTuple

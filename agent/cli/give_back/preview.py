@@ -5,8 +5,6 @@ each key of the source to be missing in the cluster, different, or the same. Tha
 be iterated again and again. The operator's `Choice` says which of those keys are written.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

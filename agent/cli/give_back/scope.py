@@ -1,7 +1,5 @@
 """The part of the cluster's past that a search covers."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ search opens one database after another (`candidates.py`), until the Namespace's
 Both entries, `from_named` and `last_deleted`, keep that database open during their block, or raise Refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """What the search for a namespace tells the operator: notes on the state that it has found, and its refusals."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.cli.give_back.kubernetes import Namespace

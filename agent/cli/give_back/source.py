@@ -4,8 +4,6 @@ A state is a snapshot, or a replay of the log archive on a snapshot. The past is
 snapshot, with the archived raft entries up to the next snapshot. A `Place` names a state within a stretch.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -7,8 +7,6 @@ Say a series of chunks has the entries 90 to 500, and there are snapshots at the
 then has the entries 101 to 300, and `joins_at` is 300. The second has 301 to 500. Both have the same `end`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing

@@ -4,8 +4,6 @@ By default, the cluster must be the newest generation in the bucket. With `--end
 of any cluster. The command then only warns if the bucket does not know that cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial

@@ -9,8 +9,6 @@ generation from the record, or from the source's manifest. The revision alone do
 revisions need not rise from one generation to the next.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import NamedTuple

@@ -12,8 +12,6 @@ and it began to watch for deletions (`Deletions`) before that comparison. The gu
   the write may commit at any later time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta

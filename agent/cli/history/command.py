@@ -13,8 +13,6 @@ each fact into an `Entry`, `merging.py` drops duplicates, and `downtime.py` find
 `outage.py` time the last recovery.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

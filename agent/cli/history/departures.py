@@ -4,8 +4,6 @@ The command asks Auto Scaling itself, which keeps its activities for six weeks. 
 has outlived the instance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 

@@ -7,8 +7,6 @@ An outage ends in one of two ways: the same members regain their quorum, or a ne
 show the first kind. The records show the second, even if no agent has survived.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ The proof of loss has the instances' states, so no agent needs to have seen thei
 members, its member list may be as old as the last snapshot. The agents' changes bring that list up to date.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 

@@ -9,8 +9,6 @@ entries of all sources, and removes those that repeat a command's. `signed` come
 that `once` compares.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta

@@ -5,8 +5,6 @@ lost at once, no agent can record it. Then only the last *sign of life* is known
 is known to have served. A quiet cluster leaves few such signs, so the outage may have begun much later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime

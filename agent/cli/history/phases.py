@@ -15,8 +15,6 @@ A record of an earlier release may lack the time of the proof, and the second an
 After an operator's `recover`, one phase takes the place of the first three.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

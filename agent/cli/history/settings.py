@@ -4,8 +4,6 @@ The leader's agent publishes its settings whenever they differ from the bucket's
 reached a leader, also if it came with new instances.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 

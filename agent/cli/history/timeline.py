@@ -7,8 +7,6 @@ generation (`of_last_backup`, `of_loss`), one for the new generation (`of_genera
 `folded` shortens the finished timeline, which would otherwise be mostly snapshots.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

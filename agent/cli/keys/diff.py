@@ -5,8 +5,6 @@ A snapshot may not fit in memory, so both are read in the order of their keys, s
 that of the deletion. After a compaction, a snapshot has no trace of such a key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import StrEnum
 from typing import Final, NamedTuple

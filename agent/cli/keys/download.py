@@ -6,8 +6,6 @@ reads their values from that file. So an index can be used only inside the `with
 `wanted` is always a test of a key. Only the keys that pass it are indexed, which saves time and disk space.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import os

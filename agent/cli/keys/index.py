@@ -14,8 +14,6 @@ A replay of the log archive can be involved in two ways:
 - An earlier `snapshot take --at` has stored the result of a replay as a snapshot. Its manifest then has `replayed`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import datetime

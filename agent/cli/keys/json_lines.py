@@ -4,8 +4,6 @@ The text is what `json.dumps` would write, but it is put together by hand for sp
 characters to escape, which takes twice as long as the encoding.
 """
 
-from __future__ import annotations
-
 import json
 from binascii import b2a_base64
 from json.encoder import encode_basestring_ascii

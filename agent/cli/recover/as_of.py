@@ -11,8 +11,6 @@ ends a handover that the backups do not show. A snapshot is impossible if it cla
 that has not been reached. `plan.other_backups` makes these judgements.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 

@@ -9,8 +9,6 @@ made into a database on this machine. `OpenedSource.store` later uploads it to t
     a time or a revision   `Point`              a snapshot, with the log archive replayed to that point
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path

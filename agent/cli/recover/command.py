@@ -19,8 +19,6 @@ The safeguards:
 - Nothing is deleted, except that `--as-of` deletes snapshots that must be forged.
 """
 
-from __future__ import annotations
-
 import argparse
 import textwrap
 from collections.abc import Callable

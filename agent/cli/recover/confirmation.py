@@ -8,8 +8,6 @@
     --yes --replace-living-cluster     go on             go on
 """
 
-from __future__ import annotations
-
 from agent.cli.recover.machine import ThisMachine
 from agent.cli.recover.plan.records.with_quorum import Records
 from agent.cli.recover.plan.result import RecoveryPlan

@@ -6,8 +6,6 @@ These lines come before the plan, and decide nothing. "Report" has two meanings 
 - `report.filed` has the agents' reports about their disks. `filed.report` is the content of one of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report

@@ -5,8 +5,6 @@ seem silent, because there is no route to it or a security group blocks it. The 
 such facts for them.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Collection, Sequence
 from contextlib import ExitStack, closing

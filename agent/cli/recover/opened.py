@@ -5,8 +5,6 @@ restore only snapshots in their bucket. So any other source is *imported*: it is
 No agent uses such a snapshot until a record names it, so an import alone changes nothing in the cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from datetime import datetime

@@ -12,8 +12,6 @@ In the two entry points, `folder` is the working folder, and `etcd` says how to 
 always the operator's folder that has `snap/` and `wal/`. `Damage` from etcd's files reaches the caller as Refused.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import re

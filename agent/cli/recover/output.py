@@ -3,8 +3,6 @@
 `report` is the command's `RecoveryReport`, with all facts that it has read. `report.filed` has the agents' own reports.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any

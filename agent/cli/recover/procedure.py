@@ -16,8 +16,6 @@ Before step 4, the command writes only imported snapshots. No agent uses one bef
 Ctrl-C up to there leaves the cluster as it was.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from itertools import starmap

@@ -9,8 +9,6 @@ It only reads. How a read fails depends on its kind:
 - An etcd that does not answer is left out, and `agent.cli.recover.plan.report` decides what that means.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

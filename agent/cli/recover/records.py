@@ -11,8 +11,6 @@ There are three plans, each a module of `plan.records`:
 No member is stopped or changed, and nothing is overwritten. A run that was interrupted can be repeated.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """What the operator asks of `recover`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -7,8 +7,6 @@
 calls `read_report` again for a second plan. If that plan begins a generation, it calls `final_state` and `write`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

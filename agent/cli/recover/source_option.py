@@ -8,8 +8,6 @@ description (`Source`), an `OpenedSource` has two functions for later steps: `in
 `here` is the machine that runs the command. Its `sources` opens files, folders and running members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -11,8 +11,6 @@ The agent's scratch/ is not used for the copy. Its disk must have room for the r
 could not delete what a killed command of root left there.
 """
 
-from __future__ import annotations
-
 import stat
 import tempfile
 from collections.abc import Callable, Generator, Iterable, Iterator

@@ -8,8 +8,6 @@ Retention may delete the source snapshot until a written record names it. So the
 when the command can still refuse, and again after it, so that the operator learns of a generation that cannot start.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any

@@ -12,8 +12,6 @@ It keeps no state between runs, and decides by two sets of facts:
 - `plan.Setup` has the further facts that are read only before a change, such as the group's hook and the kept volume.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass

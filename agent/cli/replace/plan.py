@@ -14,8 +14,6 @@ If the instance's agent does not work, the hook is *abandoned*, and the command 
 The command stores no progress. Each read of the cluster shows how far the replacement is, so a rerun can follow it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta

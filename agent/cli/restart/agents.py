@@ -1,7 +1,5 @@
 """Asks the cluster's agents, on their HTTP ports, what `restart` needs to know."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

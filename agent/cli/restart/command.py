@@ -4,8 +4,6 @@ This module has the flags, the confirmation and the output. `agents.py` reads th
 and their order, and `turns.py` has each member restarted by its agent.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from functools import partial

@@ -10,8 +10,6 @@ It judges by what the agents report, so the command needs no access to etcd:
 another, and asks `why_not_now` again before each request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

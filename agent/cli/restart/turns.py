@@ -11,8 +11,6 @@ steps, and each poll finds from the agents' answers which of them applies:
 3. Wait until that process has served for `HEALTHY_FOR`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

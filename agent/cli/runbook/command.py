@@ -7,8 +7,6 @@ no network.
 `files()` has the path of each installed page by its name without folders: "tls.md", and also "tls".
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Turns markdown-it's tokens into plain text for a terminal."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterator
 from itertools import pairwise

@@ -4,8 +4,6 @@ A passage matches if it has every asked word or a synonym, or if the asked text 
 quotes. An operator who searches is often in an incident, so the runbook comes first among equal matches.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ An *anchor* is the name behind the "#" of a link, such as `disk-full`. Each head
 have more.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path

@@ -4,8 +4,6 @@ That user can replace a folder, such as `quarantine/`, by a symbolic link. A com
 could then read, overwrite or delete files anywhere on the machine.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.cli.shared import console

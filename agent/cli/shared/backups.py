@@ -5,8 +5,6 @@ A *view* (`PastObjects`) is a read-only bucket that shows each object in the ver
 Old versions may have expired, so this module also warns of what the view may lack.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

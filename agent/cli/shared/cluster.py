@@ -4,8 +4,6 @@ A command that changes a running etcd calls `serving_cluster`. One that only loo
 no bucket. A command that needs the cluster as the local agent would see it uses `planned_round.py` instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 

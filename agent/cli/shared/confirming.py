@@ -4,8 +4,6 @@ The command shows its plan, and a dry run ends there. Otherwise it applies the p
 the one that it showed: a prompt or an upload may take hours. It writes nothing irreversible before that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 

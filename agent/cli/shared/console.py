@@ -12,8 +12,6 @@ Control characters are escaped, and so is a line break within a line, so that fo
 else is changed. Each call flushes, so the two streams stay in order.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

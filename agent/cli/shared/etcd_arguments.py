@@ -1,7 +1,5 @@
 """The arguments with which an operator names an etcd and the certificates for it."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Says which holds are on the whole cluster: the one in the bucket, and the tags of its groups."""
 
-from __future__ import annotations
-
 from agent.model.aws.fleet import FleetDescription
 from agent.model.hold import Hold, in_force
 from agent.model.known import Unknown

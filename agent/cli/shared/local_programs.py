@@ -1,7 +1,5 @@
 """Lets a command run this machine's etcd on a copy of the data, or says what the machine lacks."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -6,8 +6,6 @@ The member's metrics show how many requests they make. The socket tables of its 
 addresses. This module reads both, and `traffic.py` interprets them.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import socket

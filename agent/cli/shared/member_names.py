@@ -1,7 +1,5 @@
 """Finds the member that an operator names. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agent.model.etcd.cluster import Member

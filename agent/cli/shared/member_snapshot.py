@@ -1,7 +1,5 @@
 """Builds the agent's snapshot task for a command, whose member may run on another machine."""
 
-from __future__ import annotations
-
 from agent import __version__
 from agent.host.disk import DataRoot
 from agent.model.ids import ClientUrl, InstanceId

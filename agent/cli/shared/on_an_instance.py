@@ -1,7 +1,5 @@
 """Tells an operator on another machine how to get onto an instance."""
 
-from __future__ import annotations
-
 import shlex
 from contextlib import suppress
 

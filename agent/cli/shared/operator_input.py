@@ -1,7 +1,5 @@
 """Reads a duration or a number that an operator gives as an argument."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Compares this machine's clock with S3's, for a command that was given a time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime, timedelta
 

@@ -3,8 +3,6 @@
 The agent takes no password as an argument, but etcdctl does, and operators type its forms from habit.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -6,8 +6,6 @@ empty memory, so during an outage it would only ever show a wait. `plan_round` t
 `loop/planning.py` is the agent's own round without its action: it observes, decides and runs the safety checks.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime, timedelta
 

@@ -3,8 +3,6 @@
 No bar goes to standard output, which a script may be reading. Any thread may report progress: the last call wins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from time import perf_counter

@@ -1,7 +1,5 @@
 """Finds the database quota that is in force. That may not be the setting, whose change applies only after a restart."""
 
-from __future__ import annotations
-
 from agent.settings.declaration import Layer
 from agent.settings.schema import Settings
 from agent.summary.values import Summary

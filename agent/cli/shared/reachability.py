@@ -6,8 +6,6 @@ for an outage, so it refuses with the cause, and says how to get onto an instanc
 A machine that may be an instance is not checked. That is any EC2 instance, unless `--cluster` has named the cluster.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

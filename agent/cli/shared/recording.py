@@ -7,8 +7,6 @@ Anyone with the viewer's IAM policy can read these texts. So they name no etcd k
 command line.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar

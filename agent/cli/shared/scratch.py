@@ -4,8 +4,6 @@ The files and the tables have no name on the disk, so even a killed command leav
 `scratch_directory` is the exception. It is for files that need a path, such as those that etcd and etcdutl open.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import tempfile

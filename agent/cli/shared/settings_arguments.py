@@ -5,8 +5,6 @@ cluster's agents have published them. Such a cluster is *named*. In both cases, 
 and `--set` overrides the environment.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

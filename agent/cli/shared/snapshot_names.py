@@ -1,7 +1,5 @@
 """Finds the snapshot that an operator names."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agent.model.bucket.catalogue import best_snapshot, newest_first, newest_unrecorded

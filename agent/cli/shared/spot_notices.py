@@ -4,8 +4,6 @@ AWS gives that notice only to the instance itself, through IMDS, so EC2's listin
 rely on a member must know whether AWS will soon reclaim it. These are not the bucket's notices about certificates.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The class of all argument parsers, `SuggestingParser`, which suggests what a mistyped word may have meant."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, NoReturn

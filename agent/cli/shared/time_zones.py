@@ -5,8 +5,6 @@ When daylight saving begins or ends, clocks skip or repeat an hour, so they may 
 public functions raise ValueError unless there is exactly one such moment.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timezone, tzinfo
 from zoneinfo import ZoneInfo, available_timezones

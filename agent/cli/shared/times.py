@@ -6,8 +6,6 @@ as "10m". For a date or a time of day, `_from_parts` fills in what the text leav
 and notes each assumption for the operator. The module reads no clock: the caller passes `now`.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -9,8 +9,6 @@ An operator needs that before a change that could cut clients off. There are thr
 The agents are clients of etcd as well. The metrics do not name a caller, so the agents' calls are subtracted by kind.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Waits for a change of the cluster, and shows on standard error what it waits for."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Names the operator in the records that commands write."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import socket

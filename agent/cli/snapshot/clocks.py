@@ -13,8 +13,6 @@ This module never changes the selection. If a date cannot be compared, as with a
 Each function that returns warnings returns a tuple with one or none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta

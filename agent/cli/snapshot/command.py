@@ -12,8 +12,6 @@ This module has the arguments, and builds each verb's clients. It imports those 
 The work is done by functions in the neighbouring modules, which take the clients and return the exit code.
 """
 
-from __future__ import annotations
-
 import argparse
 from contextlib import suppress
 

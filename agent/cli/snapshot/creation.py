@@ -8,8 +8,6 @@ A snapshot is stored under a generation, and a recovery may restore it without a
 member has another cluster ID, its snapshot is stored as an import instead.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.cli.shared import console

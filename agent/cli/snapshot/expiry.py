@@ -4,8 +4,6 @@ This module only deletes and prints. `model/bucket/retention.py` chooses the sna
 chunks. The guarantees are there too, such as that a snapshot goes only behind a newer valid one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -8,8 +8,6 @@ point to replay to (`Point`). `States.keys` downloads or replays that state, and
 message, the index prints as a description of the state.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 from collections import Counter

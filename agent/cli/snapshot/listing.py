@@ -5,8 +5,6 @@ The list is built once, as the entries of `--json`, and the table is made from t
 Glacier, and must restore it before it can be read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

@@ -4,8 +4,6 @@ Call `NewFile.check` before slow work, such as a download, so that a wrong path 
 within `NewFile.writing`.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -4,8 +4,6 @@
 replay that fails is no error here: the newest snapshot stands in, and a `Lack` says what it misses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass

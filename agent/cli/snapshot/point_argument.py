@@ -4,8 +4,6 @@ A *point* is a time or a revision, as `--at` takes it. A *selector*, as `--from`
 snapshot. A text such as "812" or "14:00" could be misread, so parsing a point prints on standard error how it was read.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 from datetime import datetime, timedelta, tzinfo

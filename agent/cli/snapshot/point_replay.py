@@ -8,8 +8,6 @@ latest snapshot, and yet have a lower revision than earlier ones. That is also w
 looks like.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace

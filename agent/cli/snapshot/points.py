@@ -4,8 +4,6 @@ A point is a time (`AtTime`) or a revision (`AtRevision`). Snapshots' names sort
 by time. So `max` of some names is the newest in the cluster's history, and `min` the oldest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -5,8 +5,6 @@ cannot cross a gap between two series of the log archive. So each series gives a
 to its last chunk. Only a few chunks' headers are read, so a damaged or lost chunk within a period goes unnoticed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,7 +1,5 @@
 """`snapshot save FILE`: writes the newest state, or an earlier one, in the format of `etcdctl snapshot save`."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 from collections.abc import Iterator

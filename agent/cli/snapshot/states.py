@@ -10,8 +10,6 @@ A selector is a `NamedSnapshot`, or a `Point`: a time or a revision. There are t
 If a snapshot stands in for a point, standard error says so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace

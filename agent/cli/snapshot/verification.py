@@ -6,8 +6,6 @@
 `which` is always a snapshot's name as the operator gave it, or `latest`. These three functions return the exit code.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from agent import __version__

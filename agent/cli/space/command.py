@@ -9,8 +9,6 @@ The command reads up to three states of the database:
 `report.py` computes the figures. This module has the arguments, chooses the snapshots, and prints text or JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

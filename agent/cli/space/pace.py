@@ -4,8 +4,6 @@ The pace is the growth from an `earlier` snapshot to the chosen one. That is cal
 The forecast assumes that the growth goes on at the same pace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Compares a snapshot's database with the present one, so that `space` never shows an old state as the present."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.cli.space.pace import Size

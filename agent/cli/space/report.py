@@ -1,7 +1,5 @@
 """Measures a snapshot for `space`: what fills its database, and what would free space."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

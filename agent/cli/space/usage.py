@@ -7,8 +7,6 @@ The pass is a chain of iterators. `_leaves` sums each snapshot's keys into the t
 snapshots' leaves. `_node` and `_children` call each other to group those, one level at a time.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

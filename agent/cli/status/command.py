@@ -5,8 +5,6 @@ On an instance it asks only the local agent. If that agent does not answer or is
 case starts quickly. Both ways give a `Shown`: the status as a JSON document and as lines, and what went wrong.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 from datetime import timedelta

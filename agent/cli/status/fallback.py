@@ -7,8 +7,6 @@ Normally `status` only prints what the local agent answers. There are two ways t
   have answered, but it still prints the status.
 """
 
-from __future__ import annotations
-
 import argparse
 
 from agent.cli.shared.planned_round import plan_round, unlisted

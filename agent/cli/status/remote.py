@@ -5,8 +5,6 @@ informed one, where evidence of a quorum wins. If no agent answers, it shows wha
 commands get the options in use, so that they work on this machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from datetime import timedelta
 from typing import Any

@@ -5,8 +5,6 @@
 3. Ask the old leader once to hand over, and poll the members until the new one leads.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Chooses the voter to which `switchover` transfers leadership, or says why there is none."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.cli.shared.member_names import member_named

@@ -8,8 +8,6 @@ the record of the certificate before it.
 to what the command `history` shows.
 """
 
-from __future__ import annotations
-
 import socket
 from datetime import timedelta
 from functools import partial

@@ -17,8 +17,6 @@ The modules of `agent.tls` are imported late, because they load `cryptography`. 
 clients; elsewhere, "clients" are the applications that connect to etcd.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta

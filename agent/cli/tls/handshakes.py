@@ -5,8 +5,6 @@ it starts. A server that asks for a client's certificate lists the CAs that it a
 read them. `keys` has the cluster's trusted CAs by number, and the results name CAs by these numbers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING

@@ -13,8 +13,6 @@ Each step is an instance refresh with a new pair (mode, also). The way back take
 A member that is `Unchecked` delays each step of a rotation, and each step of a change while `tls.also` is set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime

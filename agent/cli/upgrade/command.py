@@ -11,8 +11,6 @@ A `plan.Running` is one read of the cluster. `read_cluster` returns one only wit
 assertions on `Membership` rely on.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections.abc import Callable, Iterator, Sequence

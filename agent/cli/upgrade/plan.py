@@ -7,8 +7,6 @@ Two kinds of remains of etcd's old v2 API can fail a step. etcd 3.6 refuses to s
 Early patches of 3.7 panic on the "v2 requests" that 3.5 has written to the raft log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto

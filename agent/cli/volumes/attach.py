@@ -10,8 +10,6 @@ launching hook, and completes the terminating hook if the instance is terminated
 The loop keeps no state outside the process, so it may be killed and started again at any point.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime, timedelta
 

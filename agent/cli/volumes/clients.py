@@ -3,8 +3,6 @@
 `wiring.py` builds the clients. Their methods may raise `Unavailable` or `Refused`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol

@@ -14,8 +14,6 @@
 Each verb imports its clients when it runs, so that `--help` starts quickly.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

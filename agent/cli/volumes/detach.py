@@ -7,8 +7,6 @@ volume. The request comes from an unprivileged user, so the command first asks A
 The hook is completed even if the detachment fails, because the termination releases the volume too, only later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 

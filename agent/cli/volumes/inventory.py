@@ -5,8 +5,6 @@ in the bucket says whether it holds data: an agent writes an entry there before 
 entry to retire the volume. Only a volume's last entry counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Reads all that is known about a cluster's kept volumes, for `volumes list` and `volumes delete`."""
 
-from __future__ import annotations
-
 from agent.aws.ec2_instances import Instances
 from agent.cli.volumes.clients import read_records
 from agent.cli.volumes.inventory import Inventory

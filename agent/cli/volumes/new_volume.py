@@ -11,8 +11,6 @@ There are two checks, both in `plan/freshness.py`:
 - Any other volume is judged as one of the launch template: by when it was created and attached, and by earlier boots.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import re

@@ -8,8 +8,6 @@ also counts only while the kernel has a disk whose serial number is that volume'
 `volumes attach` then waits for EC2's answer.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path

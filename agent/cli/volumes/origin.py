@@ -8,8 +8,6 @@ A fact that is missing from a response raises `Unavailable`, on which `new-volum
 later than the kernel does, so the next response may have the fact.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

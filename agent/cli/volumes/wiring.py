@@ -4,8 +4,6 @@ They are the clients of any instance (`InstanceWiring`), with two differences. I
 again for a while. And the data volume may not be mounted, so nothing is read from it.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Callable

@@ -4,8 +4,6 @@ etcd has no harmless call for that. AuthStatus writes to the raft log, and so to
 password is logged as a failed login, which looks like an attack if it repeats.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import datetime

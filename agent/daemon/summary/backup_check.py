@@ -12,8 +12,6 @@ Each refresh of the summary calls them in this order:
 3. `check_chunks` may begin a check of the chunks on another thread. Its result is in the news of a later refresh.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence

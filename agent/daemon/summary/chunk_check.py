@@ -7,8 +7,6 @@
 A finding needs a time at which no chunk was missing, for `--as-of`. All times are wall times unless marked.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future

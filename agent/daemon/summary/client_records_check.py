@@ -4,8 +4,6 @@
 agent's view. The warning has a command that an operator will run, and a view could be forged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ A refresh begins its slow reads on other threads, and waits only briefly for the
 the `begin` methods that start such a read. The three methods differ only in what a failed read returns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass

@@ -15,8 +15,6 @@ generation's start takes its place, which needs the record and the source snapsh
   objects are all valid snapshots, the newest record, and the newest published settings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta

@@ -9,8 +9,6 @@ Its result is a `Copy`, in which `is_on` says that there is such a rule. `known`
 found, or None. Times are wall times, so `abs` keeps a clock that is set back from delaying a check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import replace

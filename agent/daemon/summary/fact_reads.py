@@ -10,8 +10,6 @@ The `_wanted_…` functions say which facts matter now, and how old each may be.
 are older. Times are wall times, so `abs` keeps a clock that is set back from delaying a read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ Repeated losses of that kind are a problem in `status`. They are found in two st
    etcd's metrics count those requests, including the ones from `switchover` and `etcdctl move-leader`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from functools import partial
 

@@ -4,8 +4,6 @@ An etcd that has run out of file descriptors, for example, accepts no new client
 because the agent's own connections stay open and go on working.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass

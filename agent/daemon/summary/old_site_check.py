@@ -7,8 +7,6 @@ Each agent reads the settlement itself, and does not take it from another agent'
 warning has a command that an operator will run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial

@@ -3,8 +3,6 @@
 The running agent never applies the result. Only the summary learns it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -4,8 +4,6 @@
 which wake the thread and never wait for a refresh.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

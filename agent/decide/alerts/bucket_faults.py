@@ -12,8 +12,6 @@ So at such an alert, this module asks what the later rules would decide. If that
 replaces the alert. Anything else leaves the alert in place, so a later rule that keeps etcd down still does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ There are two cases: the TLS settings do not suit a handover, or etcd's authenti
 Such an instance adds no member and does not complete its launching hook, so an instance refresh stops at it.
 """
 
-from __future__ import annotations
-
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.situation import Situation, do
 from agent.model.decision.actions import AlertOperator, Decision

@@ -9,8 +9,6 @@ pass the first two alerts, `restart_without_record` precedes the alert on a miss
 corruption give way to fencing.
 """
 
-from __future__ import annotations
-
 import re
 
 from agent.decide.shared.invalid_objects import INVALID_OBJECT_ADVICE, alert_if_invalid

@@ -17,8 +17,6 @@ been read, if any other instance is running.
 This is only for ordinary disks. With a kept volume, the volume's ID tells a move from a clone.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decide.alerts.location import ec2_knows_a_member

@@ -11,8 +11,6 @@ bucket, so that the real cluster alerts too (`alert_on_shared_bucket`).
 that site's bucket, which makes the site's own agents foreign.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.recovery.source import from_snapshot

@@ -15,8 +15,6 @@ with the steps before and after it. `tls.also` is "" outside such a change. With
 (plain text), "files" or "ca".
 """
 
-from __future__ import annotations
-
 from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
 from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of

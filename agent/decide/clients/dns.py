@@ -17,8 +17,6 @@ until one read finds them correct. It adds its own address and drops those of fo
 another voter serves, so agents with different views of the network do not keep overwriting each other.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.shared.failover import STAND_IN_AFTER

@@ -8,8 +8,6 @@ There are two tests, and each returns None if it has no objection:
   group, and answers `/readyz` if etcd itself cannot tell.
 """
 
-from __future__ import annotations
-
 from agent.decide.shared.hold import current_hold
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.host.disk import Disk, Stage

@@ -29,8 +29,6 @@ after each attempt to register or deregister.
   the later rules act in between.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.clients.readiness import why_not_ready

@@ -37,8 +37,6 @@ first. No data is lost: that quorum has every acknowledged write, and the old da
 - A new instance is requested only with `autoscaling.replace_unhealthy`. Otherwise the agent alerts the operator.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

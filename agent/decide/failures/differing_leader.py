@@ -4,8 +4,6 @@ Raft compares only logs, so it may elect such a member. As the leader, it sends 
 or has fallen far behind. Every agent that remembers the finding acts at once, because the leader's may not know of it.
 """
 
-from __future__ import annotations
-
 from agent.decide.shared.fitness import Fitness
 from agent.decide.shared.voters import own_cluster
 from agent.decide.situation import Situation, do

@@ -10,8 +10,6 @@ do the rest, as for any removed member. The mark keeps the old data in the quara
 Wherever the member stays, `status` names it, and the operator decides.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

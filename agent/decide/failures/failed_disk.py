@@ -15,8 +15,6 @@ round. The cluster can do without the disk in two cases:
 - the disk has no member of the current cluster at all (`_is_unneeded`).
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.failures.crash_loop import ALERTS, alert_to_replace, removable_entry

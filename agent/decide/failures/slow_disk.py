@@ -16,8 +16,6 @@ A stalled voter's agent may hang on the same disk. So another agent acts for it,
 usual hooks. The agents mark one only with `autoscaling.replace_unhealthy`.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.lifecycle.termination.successors import best_next_leader

@@ -11,8 +11,6 @@ only after it has had time to form its own cluster, whose etcd would then be fou
 the proof of a loss still cover every instance.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.aws.fleet import Fleet, InstanceState

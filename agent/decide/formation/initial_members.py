@@ -9,8 +9,6 @@ Throughout, `present` has the candidates with their reports, and `before` is the
 replaced, or None for the first cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from agent.model.aws.fleet import Instance

@@ -9,8 +9,6 @@ follow it in `decide/table.py`. Whenever this rule does not apply, those rules g
 A spot notice allows two minutes for everything, so draining is the first step to be skipped when time runs short.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.lifecycle.state import only_reboots

@@ -14,8 +14,6 @@ the same reason. A volume can be attached only within its zone, so there are two
   instances more than the volume's zone.
 """
 
-from __future__ import annotations
-
 from agent.decide.lifecycle.replacement import have_instance_replaced
 from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.decide.situation import Situation

@@ -11,8 +11,6 @@ This is the first rule in `decide/table.py`. It applies only in a round in which
 other rounds to the other rules.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.lifecycle.launch import why_launch_is_delayed

@@ -8,8 +8,6 @@ and an instance refresh may terminate the next old member. In each round of the 
 - Neither applies. If that lasts, the hook times out.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.alerts.settings import alert_on_skipped_tls_step, alert_on_wrong_settings

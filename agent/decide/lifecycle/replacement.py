@@ -1,7 +1,5 @@
 """Chooses the call by which an instance has itself replaced. Auto Scaling ignores the health of a launching one."""
 
-from __future__ import annotations
-
 from agent.decide.situation import Situation, do
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.decision.actions import AbandonLaunch, AskToBeReplaced, Decision

@@ -8,8 +8,6 @@ Two functions say why the restart is not safe: `why_it_would_stay_down` for faul
 later rules, which may be what mends the cluster. The command `restart` shows both reasons and `what_it_would_apply`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.decide.lifecycle.termination.successors import best_next_leader

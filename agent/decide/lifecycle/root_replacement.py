@@ -24,8 +24,6 @@ order of their member IDs, the leader last. The fleet listing lags, so each vote
 then they all know of each other. A cluster of one or two voters cannot write while one reboots.
 """
 
-from __future__ import annotations
-
 from agent.decide.lifecycle.state import only_reboots
 from agent.decide.lifecycle.termination import deadlines, leaving, successors, voter_counts
 from agent.decide.shared.differences import await_sound_voter

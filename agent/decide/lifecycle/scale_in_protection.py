@@ -15,8 +15,6 @@ The flag is read from the regular group listing, and written only when it must c
 the agent owns the flag: it also clears protection that the operator set, once the cluster is healthy.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.shared.voters import remaining_voters, voters_wanted

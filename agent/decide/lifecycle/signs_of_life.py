@@ -3,8 +3,6 @@
 Members that are only cut off from this instance look hung, but they go on storing backups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 

@@ -16,8 +16,6 @@ if it may hang (`agent.decide.volumes.retirement`).
 Without a quorum no agent does this. A silent majority may only be cut off, and its hooks then protect its writes.
 """
 
-from __future__ import annotations
-
 from agent.decide.shared.fitness import Fitness
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import Fleet, Instance, InstanceState

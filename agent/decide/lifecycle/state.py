@@ -24,8 +24,6 @@ The loop applies this before the rules decide. `must_read_own_group` asks for th
 a left-over `Terminated`, and `with_lifecycle_from_group` then corrects the observation by the table.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.aws.fleet import Fleet

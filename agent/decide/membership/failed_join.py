@@ -5,8 +5,6 @@ with each such folder since etcd last served here. The pause ends early when the
 another etcd version, another generation, or a restart of the agent.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.situation import Situation, do

@@ -12,8 +12,6 @@ A running etcd exits by itself when a peer that it knows reports its removal. If
 would wait for a leader forever, so the agent stops it. The same holds for an etcd whose disk hangs.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -16,8 +16,6 @@ the fleet would keep them out.
 The loop reads the handover again before each action on members.
 """
 
-from __future__ import annotations
-
 from agent.decide.recovery.outage import alert_if_it_blocks_recovery
 from agent.decide.shared.voters import has_enough_voters
 from agent.decide.situation import Situation, do, wait

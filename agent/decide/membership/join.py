@@ -18,8 +18,6 @@ These rules keep a join safe across crashes and lost replies:
   its disk later, and then start under its unused initial member ID.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decide.alerts.location import ec2_knows_a_member

@@ -8,8 +8,6 @@ stored, or if its disk hangs. As a voter it then counts for the quorum, and may 
 - have answered for `STABLE_AFTER`, if it has crashed or fallen silent before.
 """
 
-from __future__ import annotations
-
 from agent.model.etcd.cluster import Answers
 from agent.model.ids import MemberId
 from agent.model.memory.learners import Tracks

@@ -11,8 +11,6 @@ delay (`promote_waiting_learner`). A promotion needs all of this:
 etcd allows one learner at a time, so two promotions cannot overshoot the target together.
 """
 
-from __future__ import annotations
-
 from agent.decide.membership.learner_health import why_not_serving
 from agent.decide.shared.differences import withhold_vote
 from agent.decide.shared.failover import may_stand_in

@@ -9,8 +9,6 @@ Such an etcd does not answer Status. So while `has_just_started`, the loop reads
 (`observed.startup`). This module only stops etcd. The rule `restart_in_place` starts it again.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agent.decide.situation import Situation, do

@@ -9,8 +9,6 @@ The leader's agent acts at once. In case that agent is down, the other agents *s
 (`may_stand_in`).
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.shared.failover import may_stand_in

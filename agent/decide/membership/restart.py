@@ -8,8 +8,6 @@ In this module, a member has "moved" if its address has changed. The other membe
 so its peer URL is first updated through the running quorum.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

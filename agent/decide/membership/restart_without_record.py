@@ -8,8 +8,6 @@ Without the record, the bucket cannot say whether the generation was replaced. `
 successor in the members' answers, the agents' reports and the snapshots.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decide.alerts.contradictions import alert_on_corrupting_version, alert_on_corruption

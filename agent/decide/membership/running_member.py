@@ -8,8 +8,6 @@ The four rules are independent. Each makes one correction, and returns None if n
 - `clear_inherited_alarm` lets the cluster accept writes again after a restore, or an abandoned `recover`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decide.recovery.write_stop import is_stopped

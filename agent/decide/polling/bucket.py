@@ -4,8 +4,6 @@ A member is *settled* if it is a voter with a leader, and a quorum answers throu
 the order in which the voters take snapshots, counted from 0.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.alerts.location import foreign_agents

@@ -1,7 +1,5 @@
 """The states of the local member that call for more reads than a steady state does."""
 
-from __future__ import annotations
-
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped
 from agent.model.known import Unknown, UnknownReason

@@ -3,8 +3,6 @@
 In a large fleet, the agents without a member form a *queue*, and those far back read less often (`large_fleet`).
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agent.decide.lifecycle.scale_in_protection import may_be_protected

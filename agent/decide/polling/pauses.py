@@ -1,7 +1,5 @@
 """Chooses the pause between two rounds."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.polling.bucket import CUT_OFF_EVERY

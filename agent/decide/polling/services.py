@@ -1,7 +1,5 @@
 """How often the members are asked, and the services of AWS other than S3 and EC2."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.clients.dns import unchecked_for

@@ -1,7 +1,5 @@
 """Says whether the interval of a read has passed, and lets an interval grow with a wait."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agent.model.memory import Memory

@@ -10,8 +10,6 @@ The rules call `find`, and then `await_s3_restore`. The other functions give the
 commands `recover` and `snapshot`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

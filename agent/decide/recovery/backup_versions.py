@@ -10,8 +10,6 @@ etcd cannot read the data of a newer minor version. A backup has two statements 
 So the manifest's version is always enough, and the file may show that an older one is enough too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from agent.decide.situation import Situation

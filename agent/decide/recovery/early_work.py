@@ -19,8 +19,6 @@ Two things delay a replay. Meanwhile the agent that will probably be first fetch
   raft log, then the others by instance ID. So this agent cannot know that it is first until all have reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import chain

@@ -1,7 +1,5 @@
 """Says which of an operator's exclusions are still in force."""
 
-from __future__ import annotations
-
 from math import inf
 
 from agent.model.bucket import rollback

@@ -32,8 +32,6 @@ instance, the proof drops it at once, where it would otherwise wait five minutes
 later list lacks every member that has joined since its snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta

@@ -10,8 +10,6 @@ Data can be damaged in two ways. `ReportedData.DAMAGED` means that etcd cannot s
 means that etcd keeps exiting on its database, while the raft log is readable and can still be compared with the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

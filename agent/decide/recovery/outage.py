@@ -7,8 +7,6 @@ An outage is *short* while an election may explain it. After that, `s.without_a_
 reports, and the message names what blocks the proof.
 """
 
-from __future__ import annotations
-
 from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.decide.recovery.loss.verdict import one_for_each

@@ -15,8 +15,6 @@ this agent's next step. `with_data` has the survivors' reports.
 - Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`unused_data`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from agent.decide.recovery import archived_snapshot, turns

@@ -10,8 +10,6 @@ revision of any earlier generation, whichever of them the source is from. So the
     reports, members, the log archive   the newest generation's writes since its last snapshot
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from agent.model.bucket.generation import FIRST_GENERATION, GenerationRecord

@@ -10,8 +10,6 @@ the last entry, and its commit index. A log is *usable* if its data is intact, a
 is a reason why it cannot be rescued. `with_data` always means the reports of the surviving members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from agent.model.bucket.generation import Report, ReportedData

@@ -11,8 +11,6 @@ choice to tell the operator what the agents will do. `choose` takes the first of
 Throughout, `record` is the lost generation's record. Nothing here checks that the generation is lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

@@ -21,8 +21,6 @@ tests/decide/recovery/test_start_conditions.py fails if that rule refuses what `
 without saying how `recover` learns of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 

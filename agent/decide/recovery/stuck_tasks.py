@@ -4,8 +4,6 @@ A failed task is retried after a backoff. The rules call `alert_if_stuck` during
 so an alert does not end the retries.
 """
 
-from __future__ import annotations
-
 from agent.decide.situation import Situation, do
 from agent.model.decision import plain_names
 from agent.model.decision.actions import AlertOperator, Decision

@@ -4,8 +4,6 @@ The first agent begins at once. If no result is in the bucket after one turn, th
 not know whether the first has failed or is only slow, so a failing agent blocks nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 

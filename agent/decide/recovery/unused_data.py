@@ -16,8 +16,6 @@ This module only describes a choice that has been made. Throughout, `record` is 
 the proof of its loss with the surviving members' reports, and `source` is the manifest of the chosen snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any

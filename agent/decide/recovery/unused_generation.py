@@ -11,8 +11,6 @@ No claim can appear after they were counted: the proof of loss shows that no ini
 loop reads the claims after the facts of that proof.
 """
 
-from __future__ import annotations
-
 from agent.decide.situation import Situation
 from agent.model.bucket.generation import Claim, GenerationRecord
 from agent.model.etcd.cluster import quorum_of

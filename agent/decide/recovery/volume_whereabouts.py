@@ -26,8 +26,6 @@ detach it. If the group is full, a leaving volume gets the same steps as a free 
 No exclusion is advised while a report names a leader: `recover` refuses it, and the quorum may return without a loss.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta

@@ -6,8 +6,6 @@ the log archive. If the hold ends without a new record, etcd is restarted as aft
 earlier fencing rules take the data out of service instead.
 """
 
-from __future__ import annotations
-
 from agent.decide.shared.hold import current_hold
 from agent.decide.situation import Situation, do, wait
 from agent.model.decision.actions import Decision, StopEtcd, StopReason

@@ -11,8 +11,6 @@ that names a volume, that data counts as a copy too. If neither the identity fil
 `agent.decide.alerts.copied_disk` judges the data instead.
 """
 
-from __future__ import annotations
-
 from agent.decide.situation import Situation
 from agent.model.bucket.handover import is_unmanaged
 from agent.model.etcd.cluster import quorum_of

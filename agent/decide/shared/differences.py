@@ -8,8 +8,6 @@ majority that shows which is wrong. So the voters' agents are asked for their ea
 admits a learner. `Situation.differing` has those findings and this agent's own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agent.decide.situation import Situation, wait

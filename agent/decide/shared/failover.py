@@ -8,8 +8,6 @@ To stand in, a follower's agent needs facts that it does not read in every round
 polls the other members' status, and when it asks EC2.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agent.model.aws.standing import FAR_BEHIND

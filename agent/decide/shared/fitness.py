@@ -10,8 +10,6 @@ that grade of all four.
 `Fitness` grades the members, and `reasons_to_keep` compares the grades with a purpose. Rules call `why_needed`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum, auto

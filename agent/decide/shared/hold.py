@@ -19,8 +19,6 @@ The loop reads `hold.json` again right before each action that a hold suspends. 
 returned, no agent that reaches the bucket starts such an action.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.model.aws.fleet import FleetDescription

@@ -4,8 +4,6 @@ The agent cannot rely on one completion, because the hook may not be waiting yet
 long as the instance runs. Whether the instance may go at all is for the calling rule to decide.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agent.decide.situation import Situation

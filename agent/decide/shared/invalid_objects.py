@@ -1,7 +1,5 @@
 """The alert for an object in the bucket that cannot be parsed."""
 
-from __future__ import annotations
-
 from agent.decide.situation import do
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.advice import Advice, repair

@@ -6,8 +6,6 @@ often than the first. Each still files reports and joins when there is room. If 
 ones act a little later.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.host.disk import Data, Disk, Stage

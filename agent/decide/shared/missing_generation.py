@@ -20,8 +20,6 @@ In this module, `identity` describes this disk's data. `s.record` is the bucket'
 older generation than that data.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.situation import Situation

@@ -8,8 +8,6 @@ Two rules ask `must_issue_before_replacement`: one issues the certificates, and 
 `observed.issued` describes the certificates that this instance has now.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of

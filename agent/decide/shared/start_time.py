@@ -1,7 +1,5 @@
 """How long a sound etcd may take from its start to its first answer."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.situation import Situation

@@ -1,7 +1,5 @@
 """Marks the members that run without an agent during a handover, and tells where they answer."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decide.situation import current_handover

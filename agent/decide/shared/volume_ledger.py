@@ -1,7 +1,5 @@
 """Finds this instance's kept volume in the ledger, and retires it when the instance ends without a member."""
 
-from __future__ import annotations
-
 from agent.decide.situation import Situation, do
 from agent.model.bucket.kept_volumes import VolumeEntry, entry_of
 from agent.model.decision.actions import Decision, RetireVolume

@@ -4,8 +4,6 @@ The counts are of the fleet's own voters (`managed_voters`). The unmanaged voter
 limit of `MOST_VOTERS`.
 """
 
-from __future__ import annotations
-
 from agent.model.aws.fleet import Fleet, FleetDescription
 from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of
 from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership, MemberStatus, voter_target

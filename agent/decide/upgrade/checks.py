@@ -7,8 +7,6 @@ A text that is no version number has no line, and passes the checks of versions.
 A line's *minimum patch* is the oldest release that etcd's upgrade guides allow to upgrade from or to.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import timedelta

@@ -29,8 +29,6 @@ A *line* is a minor version, such as 3.6. The checks take versions as text. The 
 so it has no line, and fails none of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain
 

@@ -18,8 +18,6 @@ A member whose data differs from the majority's has no turn.
 A variable `turn` is a voter's position in the order, counted from 0. `turn_length` is the wait for each position.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import timedelta
 

@@ -30,8 +30,6 @@ Two agents can disagree on the order only while the leadership moves. Two simult
 without a quorum, and no data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import timedelta
 

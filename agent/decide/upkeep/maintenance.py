@@ -25,8 +25,6 @@ or snapshot led back to step 1 or 2, they might never end. So both steps only ha
 database became full.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import timedelta
 

@@ -8,8 +8,6 @@ Only the leader's agent defragments, so only its setting and its wall clock coun
 nothing is scheduled. So a clock that jumps can miss or repeat a window, but leaves no wrong plan behind.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 

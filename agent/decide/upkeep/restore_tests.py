@@ -4,8 +4,6 @@ Only the first voter in the order of `backup_turns` runs it. The result is store
 outlasts a restart of the agent. `agent.tasks.restore_test` does the work.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agent.decide.recovery import archived_snapshot

@@ -5,8 +5,6 @@ Every working voter gets one. Which of them ships is the shippers' own business:
 long each waits before it takes over from another.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decide.upkeep.backup_turns import backup_turn

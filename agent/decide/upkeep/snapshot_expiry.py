@@ -1,7 +1,5 @@
 """Decides when old snapshots are deleted. `agent.model.bucket.retention` says which ones may go."""
 
-from __future__ import annotations
-
 from agent.decide.situation import Situation, do
 from agent.decide.upkeep.backup_turns import backup_turn, may_make_backups
 from agent.decide.upkeep.snapshots import is_snapshot_due

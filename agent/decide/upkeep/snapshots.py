@@ -17,8 +17,6 @@ The *newest* snapshot is the one with the highest revision. The *last* one is th
 That is why some functions here take the manifest as an argument, and no `Situation`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import timedelta
 

@@ -13,8 +13,6 @@ A copy of generation N expires if all of this holds:
 - Generation N was never rolled back. With two histories, a term and an index identify no entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agent.decide.situation import Situation, do

@@ -30,8 +30,6 @@ hook. If the agent still runs after HANDOVER_TIMEOUT, it completes the hook itse
 volume. This has nothing to do with the handover of `adopt` or `release`.
 """
 
-from __future__ import annotations
-
 from agent.decide.lifecycle.termination import deadlines, leaving, successors, voter_counts
 from agent.decide.shared.data_origin import is_from_elsewhere
 from agent.decide.shared.fitness import MOVE, STOP, why_needed

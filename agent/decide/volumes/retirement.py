@@ -16,8 +16,6 @@ The member is removed only afterwards. An instance that takes the volume over at
 ledger, so either the member starts there or the volume is retired, but never both.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.membership.removal import is_responsible_for

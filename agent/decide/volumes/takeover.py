@@ -20,8 +20,6 @@ EC2 attaches a volume to one instance at a time, so a moved member cannot also r
 before etcd's start, so a recovery knows every volume that may have data.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

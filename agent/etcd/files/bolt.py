@@ -14,8 +14,6 @@ disturbed. Most others need an *idle* database: a file that nothing writes to, s
 stopped etcd. `Damage` is raised if the file's content is invalid.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

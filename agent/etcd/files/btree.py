@@ -15,8 +15,6 @@ read is valid if no transaction was committed during it, which the caller checks
 file is read with `pread` and not mapped, because truncating a mapped file kills the reader.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import struct

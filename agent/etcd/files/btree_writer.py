@@ -5,8 +5,6 @@ alarm. `write_database` writes a new file. `replace_buckets` and `append_to_buck
 all the keys. None of them is a transaction: after an error or a crash, the file must be discarded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, islice

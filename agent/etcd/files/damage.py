@@ -4,8 +4,6 @@ Callers of this package translate it, for example into `Damaged` or `Refused`. A
 instead, which says nothing about its content.
 """
 
-from __future__ import annotations
-
 
 class Damage(Exception):
     """A wrong checksum, a gap or an invalid structure. Its text is one line for the operator."""

@@ -16,8 +16,6 @@ The agent creates `member/snap` when it prepares the directory, and etcd never r
 have been emptied after etcd had run, so it counts as absent.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ A new cluster can begin at a high revision only by a restore, and a restore need
 this database if a member has only its raft log.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from agent.etcd.files.btree import BUCKET, IS_BUCKET, IS_LEAF, LEAF, PAGE

@@ -26,8 +26,6 @@ report called the member intact, agents of every version would count on it to ha
 files, so their member lists are reported too.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -7,8 +7,6 @@ what its transaction demanded of the key. By that, `give-back` can skip a put wh
 A search sees every entry of the archive, so the messages are decoded by hand. A *tag* is the byte that begins a field.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -8,8 +8,6 @@ has only the key. A restore that bumps the revision adds a record without conten
 `KeyVersions` reads all records of a snapshot, for the commands that index its keys.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator

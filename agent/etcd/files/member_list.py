@@ -4,8 +4,6 @@ A replay runs a temporary etcd, and so its result lists that etcd's members. But
 its members show which cluster it is of. A restore replaces the list again, so no etcd ever runs with this one.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from pathlib import Path

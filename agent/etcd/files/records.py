@@ -17,8 +17,6 @@ For speed, the messages are decoded by hand. These are their protobuf tags:
     raftpb.Entry   0x08 type   0x10 term   0x18 index   0x22 data (field 4)
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Iterator, Mapping

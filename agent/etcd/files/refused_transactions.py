@@ -14,8 +14,6 @@ again after a crash. The log alone does not show that. A replay compares the clu
 repeated with `without_reads`. A rescue has the member's database, which shows what a restart has applied again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass

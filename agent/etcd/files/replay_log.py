@@ -13,8 +13,6 @@ raft messages in that member's name, as if it were the leader, and etcd applies 
 Never use it on a member's own directory. Every function may raise Damage or OSError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import repeat
 from pathlib import Path

@@ -17,8 +17,6 @@ has this entry continues the database. A log that lacks it has no committed entr
 - Without a database, a complete log is taken from its first entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace

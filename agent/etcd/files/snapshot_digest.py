@@ -4,8 +4,6 @@ A snapshot is the bolt file, a whole number of pages, followed by a trailer: the
 `snapshot save` writes this format, and its `restore` recognises it by `size % 512 == 32`.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 SECTOR = 512

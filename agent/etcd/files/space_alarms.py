@@ -10,8 +10,6 @@ Every member that starts from that copy then lacks them. They are not dropped in
 Functions raise Damage or OSError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -16,8 +16,6 @@ The entry of a client's login holds a part of its token, so it is returned witho
 digests of `read` and `ends_with` are of the original entries, because each agent compares them with its own raft log.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import struct

@@ -14,8 +14,6 @@ etcd 3.7 decodes every entry after the last committed disk snapshot, including t
 - 3.7.4 and later drop them, and panic only at a client's request to the v2 API.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -33,8 +33,6 @@ database), and is empty for a log without one. Nothing is guessed:
   that this misses was added just before etcd stopped, and has no vote.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

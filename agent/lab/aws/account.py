@@ -1,7 +1,5 @@
 """The account's vCPU quota and its plan, which moto does not know. The lab reports them, and enforces neither."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 

@@ -3,8 +3,6 @@
 Every result must parse like a real AWS response. Otherwise the agent would be tested against the lab's own format.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Keeps the tags of a CreateBucket request, which moto drops. Terraform's AWS provider 6 tags a new bucket that way."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 from xml.etree import ElementTree

@@ -3,8 +3,6 @@
 Parsing never consumes the request body.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import threading

@@ -4,8 +4,6 @@ Only the first matching fault applies to a call. A fault without `times` stays u
 which calls a fault applies to; `gateway` and `answers` alter the responses.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import threading

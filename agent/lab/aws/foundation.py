@@ -4,8 +4,6 @@ Every client is given its credentials and region. A client that looked them up c
 loopback.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from functools import cache

@@ -8,8 +8,6 @@
 - A failure in moto becomes a well-formed AWS error, never an HTML page.
 """
 
-from __future__ import annotations
-
 import io
 import logging
 import threading

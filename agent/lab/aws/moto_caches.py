@@ -3,8 +3,6 @@
 The names are internal to moto and botocore. If a release lacks one, moto runs without that cache.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import cache
 from pkgutil import resolve_name

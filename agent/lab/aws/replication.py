@@ -4,8 +4,6 @@ As in S3, a replica keeps the ID and the time of its version, so an older versio
 one. A version from before `begin` has no replication status.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable
 from contextlib import AbstractContextManager

@@ -1,7 +1,5 @@
 """How the emulated AWS writes a response to a connection."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from moto.moto_server.werkzeug_app import MotoRequestHandler

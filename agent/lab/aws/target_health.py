@@ -3,8 +3,6 @@
 Pure functions. Times are monotonic seconds, and the durations in `Rules` are already scaled to the lab's pace.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The flags that `curl` in `lab on` gets for etcd's port and the agent's. They come first, so the user's own win."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import tempfile

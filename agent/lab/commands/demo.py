@@ -6,8 +6,6 @@ terminated, and the surviving members recover into the next generation. Every ac
 except those that only the terminated members had. The recovery source's data files show which writes it had.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

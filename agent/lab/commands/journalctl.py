@@ -1,7 +1,5 @@
 """`journalctl` on an instance of the lab, which has no journald: shows the log files of its units."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging

@@ -4,8 +4,6 @@ The process belongs to the machine: it has the agent's environment, is isolated 
 It is no sandbox. Only the programs of `tools` and the places of `translate` differ from this computer's.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

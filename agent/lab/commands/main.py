@@ -4,8 +4,6 @@ Heavy modules are imported only by the verbs that need them. An error is one lin
 Exit codes are those of the other commands: 0 done, 1 failed, 130 interrupted.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Where a lab keeps what a real instance has at fixed paths and at localhost."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Finds out why a lab's cluster does not get on: an agent that exited or alerts, and the last lines of the logs."""
 
-from __future__ import annotations
-
 import json
 from collections import deque
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`systemctl` on an instance of the lab, which has no systemd: starts, stops and shows the agent and etcd."""
 
-from __future__ import annotations
-
 import argparse
 import signal
 from functools import partial

@@ -3,8 +3,6 @@
 python -m agent.lab.commands.tools NAME [ARGUMENT ...]
 """
 
-from __future__ import annotations
-
 import os
 import runpy
 import shutil

@@ -1,7 +1,5 @@
 """What `lab up` prints last: the page's address, how to reach it, and commands that can be pasted as they are."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

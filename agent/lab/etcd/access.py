@@ -3,8 +3,6 @@
 The settings and files are read for each command, so a change of the TLS mode or a rotation needs nothing here.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence

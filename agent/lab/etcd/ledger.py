@@ -4,8 +4,6 @@ A write without a response may or may not have been applied. Only acknowledged w
 The demo uses it as it is. Tests use it as `Writer` (tests/kit/load.py), which knows their lab.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

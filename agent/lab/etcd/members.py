@@ -3,8 +3,6 @@
 If a member does not answer within the timeout, the result is None, never a guess.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

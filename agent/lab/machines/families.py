@@ -4,8 +4,6 @@ moto assigns IPv4 addresses, and the lab keeps using them internally. What EC2, 
 `LabSpec.network`. In an IPv6-only network, machines also reach AWS over IPv6.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from contextlib import suppress

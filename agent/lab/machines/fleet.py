@@ -3,8 +3,6 @@
 The caller holds the cloud's lock. An instance never shows `shutting-down` while its machine is powered on.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Iterable
 from pathlib import Path

@@ -4,8 +4,6 @@ The agent is started as systemd would start it on a real instance, with no extra
 to all processes at once. Only `wipe` erases the disk. With `volumes.kept`, the disk is a volume (`volume_units`).
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -7,8 +7,6 @@ address (its etcd and its IMDS). This needs root and `nft`. Without them, `isola
 A user's own machine has a group ID too. It reaches only loopback, and without a route only the emulated AWS of the lab.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import shutil

@@ -5,8 +5,6 @@ machine's folder as HOME, regardless of its current parent and session. HOME is 
 few variables to etcd, and LAB_INSTANCE is not among them.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import signal

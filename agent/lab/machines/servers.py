@@ -4,8 +4,6 @@ They hold the members that `adopt` takes over and that `release` hands over to. 
 The caller holds the cloud's lock.
 """
 
-from __future__ import annotations
-
 import secrets
 import subprocess
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ running. So even SIGKILL to the daemon leaves no process behind. The files stay 
 `leaves_nothing`. Two processes may then remove them concurrently, so a file that is already gone is not an error.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

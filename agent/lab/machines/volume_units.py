@@ -6,8 +6,6 @@
 Both commands are the agent's own. The lab has no filesystem to create, so it does not run `new-volume`.
 """
 
-from __future__ import annotations
-
 import secrets
 import signal
 import subprocess

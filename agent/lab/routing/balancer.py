@@ -3,8 +3,6 @@
 The caller of `settle` and `health` holds the cloud's lock. Each health check runs in a thread of its own.
 """
 
-from __future__ import annotations
-
 import http.client
 import math
 import socket

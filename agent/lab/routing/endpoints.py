@@ -3,8 +3,6 @@
 The caller of every method but `start` holds the cloud's lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import replace

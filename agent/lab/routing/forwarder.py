@@ -5,8 +5,6 @@ AWS does not terminate a connection, so a close, a reset and a full buffer on on
 with an event loop serves all connections. It never takes the cloud's lock: a slow AWS call must not delay a client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

@@ -3,8 +3,6 @@
 It asks no other server, so a name outside the hosted zones does not exist.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import socketserver

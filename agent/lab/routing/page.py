@@ -3,8 +3,6 @@
 An instance's own page dies with it. This one keeps working whichever instance the user stops.
 """
 
-from __future__ import annotations
-
 import http.client
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """Reads which cluster this is: the newest generation with its documents, and the fleet."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.decide.polling.conditions import is_cut_off, may_prove_a_loss

@@ -1,7 +1,5 @@
 """Reads what the launch and the termination of instances depend on."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.decide.lifecycle.hung_instances.launching_hook import group_awaits_launch

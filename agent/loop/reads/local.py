@@ -3,8 +3,6 @@
 In the observation, `survey` is the inspection of etcd's files, and `obstacle` the cause of a failed start.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from functools import partial
 

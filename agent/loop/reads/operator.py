@@ -1,7 +1,5 @@
 """Reads what an operator has set or asked for: a hold, a handover, or a restart."""
 
-from __future__ import annotations
-
 from agent.interfaces import Clients
 from agent.loop.reads.cluster import with_groups
 from agent.loop.reads.other_members import with_others

@@ -7,8 +7,6 @@ etcd may have taken an address over.
 with a member list that a quorum has confirmed. In the observation, `local` is the local etcd's status.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from urllib.parse import urlsplit

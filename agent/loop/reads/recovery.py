@@ -3,8 +3,6 @@
 In a record, `founders` are the initial members, and `seed` is the source snapshot.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.archive.search import archive_end

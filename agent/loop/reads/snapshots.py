@@ -1,7 +1,5 @@
 """Reads the list of snapshots, and their manifests."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.decide.membership.first_start import may_start

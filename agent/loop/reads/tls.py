@@ -7,8 +7,6 @@ A handshake (`probe.refusal`) has three results: None if it succeeded, a `Refusa
 Unknown if there was no answer. Each caller below says what silence means for its port.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from urllib.parse import urlsplit
 

@@ -6,8 +6,6 @@ log. The *ancestry* shows that descent: each generation's record names its sourc
 earlier generation. The rule in `agent.decide.volumes.copy_expiry` keeps a copy if a fact is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 

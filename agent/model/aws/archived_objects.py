@@ -4,8 +4,6 @@ In the storage classes GLACIER and DEEP_ARCHIVE, a restore makes a temporary cop
 archive tiers of S3 Intelligent-Tiering, it moves the object itself back, and the request has no number of days.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass

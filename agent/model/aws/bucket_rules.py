@@ -1,7 +1,5 @@
 """What the bucket's lifecycle rules could do to a cluster's objects. `agent.aws.bucket_lifecycle` reads the rules."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

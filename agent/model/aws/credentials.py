@@ -1,7 +1,5 @@
 """How long a process's AWS credentials last."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import timedelta
 

@@ -4,8 +4,6 @@ A scaling activity states its cause only in a sentence, which may name a user, a
 cause is taken from it, and never its words.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from datetime import datetime

@@ -7,8 +7,6 @@ The leader's agent writes these records. If it does not, the followers' agents w
 set is ever deleted. `agent.decide.clients.dns` has the rules.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

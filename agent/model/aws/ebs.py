@@ -3,8 +3,6 @@
 Tags can change and listings lag, so neither proves what a volume holds. The ledger does (`bucket.kept_volumes`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -12,8 +12,6 @@ These sets of instances are each a part of the one before:
     staying_with_agent   and not being terminated by its group
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta

@@ -8,8 +8,6 @@ A setting that could not be read is neither harmful nor safe. It gives no findin
 not prove that all is well. `verdicts` and `unread` say what is unknown.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping

@@ -4,8 +4,6 @@ The states are those of the Auto Scaling API (`LifecycleState`). `autoscaling/ta
 subset: the steady state that the instance is heading for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 

@@ -1,7 +1,5 @@
 """The AWS account and region of a cluster. Bucket names are global, but EC2 sees only one account and region."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass
 
 from agent.model.documents import Document, dump

@@ -4,8 +4,6 @@ Code that needs a Fleet sees such an answer as an `Unknown`. It proves nothing a
 that the instance does not exist, nor that it is terminated.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.aws.fleet import Fleet, FleetDescription

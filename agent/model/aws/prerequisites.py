@@ -6,8 +6,6 @@ One read cannot show that a hook was deleted or a target group detached, because
 caller remembers the `attachments` of each read, and passes them to `after` on the next one, which sets `lost`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import timedelta

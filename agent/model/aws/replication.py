@@ -1,7 +1,5 @@
 """What the source bucket says about the replication of an object to the bucket copy."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

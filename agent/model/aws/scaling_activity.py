@@ -1,7 +1,5 @@
 """An entry in the history of an Auto Scaling group."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

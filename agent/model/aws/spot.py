@@ -1,7 +1,5 @@
 """The notice in IMDS that AWS is reclaiming this spot instance. See AWS, "Spot Instance interruption notices"."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum

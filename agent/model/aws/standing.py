@@ -1,7 +1,5 @@
 """How far the cluster can rely on a member and its instance. `agent.decide.shared.fitness` judges by these grades."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum, auto
 

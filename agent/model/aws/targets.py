@@ -1,7 +1,5 @@
 """A load balancer's target groups, as Elastic Load Balancing describes them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.ids import InstanceId

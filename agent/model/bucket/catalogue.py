@@ -13,8 +13,6 @@ The functions work on `listed`, a listing of the bucket's snapshots, and make no
   two sections say which base that is, and how far the log archive leads from it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, replace
 

@@ -6,8 +6,6 @@ They also show which clients are *shut out*: their certificate is from a CA that
 A record here is one such object, and has nothing to do with a generation's record.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

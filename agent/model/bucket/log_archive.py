@@ -12,8 +12,6 @@ This file has the values: first the chunks and what they show, then the shipper'
 of a replay. `agent.archive` does the work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

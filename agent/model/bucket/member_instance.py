@@ -1,7 +1,5 @@
 """Finds members' instances. After a restore, etcd lists an initial member without a name until it starts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agent.model.bucket.generation import FiledReport, Formed, GenerationRecord

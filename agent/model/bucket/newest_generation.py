@@ -3,8 +3,6 @@
 A replaced generation serves on while its agents are stopped or cannot read the bucket. Only its cluster ID shows that.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.bucket.generation import Formed, GenerationRecord

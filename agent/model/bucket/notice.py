@@ -4,8 +4,6 @@ With `http.tls`, the agent's port needs a certificate too. So an agent without o
 writes a notice for `status` instead. A notice lapses by S3's clock unless its agent writes it again.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta

@@ -10,8 +10,6 @@ that stores it, and the function that reads that key.
 
 # ruff: noqa: RUF009 - `_at` returns a dataclass field
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, fields

@@ -7,8 +7,6 @@
   `for_viewers` removes from such a text whatever may be a key, a value or a secret.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta

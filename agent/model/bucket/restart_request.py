@@ -4,8 +4,6 @@ The request names one etcd process, so it acts at most once. It lapses by S3's c
 so a command that was killed causes no later restart.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 

@@ -7,8 +7,6 @@ history, no test can see that the snapshot has a wrong value for that key. The s
 In this file, a *record* is the stored result of one restore test, and not a generation's record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -9,8 +9,6 @@ The object makes the call happen at most once, whichever agent makes it and howe
 So a claim without an answer counts as an accepted call: the reply was lost, or the agent died before it could write it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum
 

@@ -17,8 +17,6 @@ marks the rest, is due for as long as `undone_by` returns any.
 `is_ahead` and `is_current` compare a snapshot with one member. The rules use them to judge whether a new one is needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from math import inf

@@ -10,8 +10,6 @@ Revisions are comparable only within a generation, because a recovery may start 
 generation had reached.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta

@@ -13,8 +13,6 @@ A command that cannot read the hold overwrites it at any stage, and so drops the
 `has_held_for` after it has written the record.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 

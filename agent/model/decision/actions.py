@@ -6,8 +6,6 @@ no conditions of its own: a rule in `agent.decide` says when it is due, and `age
 The file has the traits, then the actions by subject, and last the `Decision` and the `Result` that the loop passes on.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import StrEnum

@@ -4,8 +4,6 @@ Alerts and the summary's problems carry `Advice`: a tuple of steps, each of one 
 and `/view`, so their field names must not change.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The names of actions and tasks in `/status`, the log and metric labels. Scripts and alerts rely on them."""
 
-from __future__ import annotations
-
 from agent.model.decision.actions import Action, AlertOperator, Wait
 
 _RELEASED_AS = {

@@ -10,8 +10,6 @@ tasks; `agent.tasks` carries them out.
   die or be fenced during any task without harm.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Who may do what in one etcd database: whether authentication is on, the users and the roles."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """What etcd reports about itself: members, their status and alarms. Also quorum arithmetic."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import timedelta

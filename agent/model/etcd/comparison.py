@@ -14,8 +14,6 @@ first answer's applied index and the second answer's commit index. That revision
 Nothing is hashed or counted, so a changed value at the right revision goes unnoticed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations

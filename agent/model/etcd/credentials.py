@@ -3,8 +3,6 @@
 Agents of other versions read that page, so a new field needs a default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime

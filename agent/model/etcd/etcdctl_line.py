@@ -4,8 +4,6 @@ The agent runs etcdctl for a user, and whatever the user has given takes precede
 ways: as an argument (`--user`), or as an environment variable (`ETCDCTL_USER`). Flags are named without dashes here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Separates the options of the command `etcd-asg-agent etcdctl` from the arguments that it passes on to etcdctl."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 OWN_OPTIONS = ("--cluster", "--profile", "--region", "--config", "--set", "--member")

@@ -12,8 +12,6 @@ A `FlagVerdict` is what the installed etcd did in a trial start.
 Only flags that differ between the supported lines are listed; tests/etcd/test_flags.py checks them against etcd.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum

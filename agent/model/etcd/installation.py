@@ -7,8 +7,6 @@ and whether a disk is too low to wait for the maintenance window.
 Agents of other versions read it, so a new field needs a default.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.etcd.credentials import Credentials

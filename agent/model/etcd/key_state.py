@@ -1,7 +1,5 @@
 """What `recover` compares of a key in two databases."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

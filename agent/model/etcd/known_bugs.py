@@ -6,8 +6,6 @@ Sources: etcd's changelogs and advisories up to 3.5.33, 3.6.14 and 3.7.1, and fr
 sources of the server's releases, up to 3.5.37, 3.6.18 and 3.7.5. contributing/releasing.md says how to go on.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.etcd.versions import Minor, Number, minimum_of

@@ -4,8 +4,6 @@ Without a quorum, a recovery has only what each agent finds in its own etcd's fi
 their reports, to judge whether a leader can still be elected, and whose log is the most complete.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.documents import Document

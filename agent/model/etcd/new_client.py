@@ -1,7 +1,5 @@
 """How a request on a new connection to the local etcd has failed. No decision reads it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -3,8 +3,6 @@
 Such a flag is not refused. `status`, `doctor` and `config check` tell the operator what it costs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """How far an etcd has got with its start. Its metrics port tells that while its client port is still silent."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

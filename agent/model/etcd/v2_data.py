@@ -1,7 +1,5 @@
 """What is left of etcd's v2 API in a member's files. Turning that API off deletes nothing, and 3.6 exits on it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.etcd.versions import Minor

@@ -6,8 +6,6 @@ text, because they report only what is known. `advice_on` warns about the text i
 Sources: etcd's changelogs, advisories and upgrade guides. docs/tasks/upgrade.md shows `LINES` to operators.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ certificate is not valid on the peer port. A rotation adds the next number, make
 the old one. Each such step is written once, to Parameter Store (`agent.tls.authorities`).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 

@@ -8,8 +8,6 @@ is in the bucket:
 - no such folder means that the data was lost (`Data.ABSENT`).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

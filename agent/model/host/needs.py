@@ -4,8 +4,6 @@ Both work on copies of the database, so an instance that is large enough to serv
 and `doctor` warn of that in advance (`needs_of`), and a restore test checks it first (`lack_for_restore_test`).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.etcd.installation import Installation

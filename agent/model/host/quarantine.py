@@ -4,8 +4,6 @@ Each recovery leaves a copy of a member's old data there. A copy may be deleted 
 its writes. The proof follows the generations back, from each to that of its source snapshot.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.bucket.generation import SourceSnapshot

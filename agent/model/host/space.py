@@ -4,8 +4,6 @@
 window. Both use these limits, so a member about which `status` warns never waits.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.etcd.installation import Installation

@@ -4,8 +4,6 @@ TLS checks a certificate only in the handshake. So connections outlive their cer
 keep its quorum while it accepts no new client, and while a restarted member could not return.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum

@@ -7,8 +7,6 @@ has its own pause.
 An attempt has *failed* if its outcome is anything but DONE. That includes MAYBE, after which it may have taken effect.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import datetime
 from types import UnionType

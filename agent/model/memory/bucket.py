@@ -4,8 +4,6 @@ A round reads only some of the bucket's documents, and a read can fail. Either w
 the memory keeps the last *answer*: the result of the last read that succeeded.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from datetime import datetime
 

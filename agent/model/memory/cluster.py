@@ -4,8 +4,6 @@
 `observed.answers.of` maps each member that the round has asked to its status, or to an Unknown if it was silent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

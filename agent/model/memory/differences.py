@@ -11,8 +11,6 @@ also remembers an `Agreement`, the voters that it has seen with the same data. A
 it (contributing/design.md, section 7.1).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta

@@ -8,8 +8,6 @@ have a record of the termination (`ended_by_group`). Or EC2 does not know its ID
 very new instance, so it counts only after five minutes (`UNKNOWN_FOR`) of listings without a long gap.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

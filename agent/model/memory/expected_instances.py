@@ -10,8 +10,6 @@ different listings, waits for them too.
 `RecoveryMemory.after` updates the expected instances in each round, and forgets them all once a quorum answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime

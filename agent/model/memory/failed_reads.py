@@ -4,8 +4,6 @@ Without the bucket and EC2 the agent changes no member, so `status` reports it i
 the certificates serve `agent.decide.shared.root_keys`, which stops waiting for them after a while.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 

@@ -1,7 +1,5 @@
 """What the leader's agent remembers of the fragmented databases, if there is a maintenance window."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -6,8 +6,6 @@ applied the due index. If index 900 was committed at 12:00:00, a member that is 
 If it stays at 880 for `STALLED_AFTER`, it is stalled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ A hung instance may have the newest data, so a recovery waits for it. `agent.dec
 group terminate it only after it has been unhealthy for `autoscaling.hung_grace`. That grace counts from these times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

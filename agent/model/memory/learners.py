@@ -3,8 +3,6 @@
 The agents keep this in their memory. `adopt` and `release` keep it too, for the learners that they promote.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta

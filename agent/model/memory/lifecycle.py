@@ -7,8 +7,6 @@ IMDS may say `Terminated` during and after a replacement of the root volume, alt
 corrects `observed.lifecycle_target` by the listing before this memory sees it (`agent.decide.lifecycle.state`).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

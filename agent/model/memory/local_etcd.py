@@ -9,8 +9,6 @@ after a long run counts too, as number 1. The count begins again whenever the ea
 - the data goes to the quarantine, or the disk is prepared for a new member.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 

@@ -4,8 +4,6 @@ Most facts are read only at an interval. To make a fact *due* is to forget the t
 round that wants the fact does not wait for the interval. This is done after an action that may have changed the fact.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -24,8 +24,6 @@ A listing that omits an instance gives another digest. So if even one agent list
 There is no roll call while a group has fewer instances than it wants: the listing may have omitted one that has data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import sha256
 

@@ -4,8 +4,6 @@ The leader's agent keeps the DNS records up to date. After a change of the membe
 them too, and correct them if the leader's agent has not. Each agent registers its own instance in the target groups.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

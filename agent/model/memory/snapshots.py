@@ -1,7 +1,5 @@
 """What an agent remembers of the snapshots in the bucket, and of their restore tests."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 

@@ -4,8 +4,6 @@
 keeps what the rules need for longer. A task has failed if it has a `trouble`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -3,8 +3,6 @@
 S3 reads have no backoff here: S3's limits are per prefix, and reports must stay fresh (see `agent.aws.retries`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime

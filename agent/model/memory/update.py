@@ -6,8 +6,6 @@ or probe the members, and then calls `remember_hold` or `remember_probe` before 
 Nothing here is stored on disk. After a restart of the agent, the memory is empty, and every time begins again.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import datetime
 

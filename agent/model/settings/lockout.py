@@ -1,7 +1,5 @@
 """An agent that etcd's authentication locks out: the failed read, and its remedy."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.commands import advised

@@ -4,8 +4,6 @@ The command finds it in two steps. The tags of the Auto Scaling groups, or an `s
 (`TaggedCluster`). The settings that an agent has published in that bucket then complete it (`NamedCluster`).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.model.aws.ebs import Owner

@@ -12,8 +12,6 @@ steps of one such change, in either direction. Members work together if they are
     files  <->  files, also ca   <->  ca, also files  <->  ca
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import product
 from typing import NamedTuple

@@ -10,8 +10,6 @@ While a hook waits, Auto Scaling leaves the instance alone. Each kind of hook gu
 its removal instead, after which its data is fenced.
 """
 
-from __future__ import annotations
-
 from agent.model.aws.fleet import Transition
 from agent.model.decision.actions import CompleteHook, LetRootBeReplaced
 from agent.model.etcd.cluster import Member

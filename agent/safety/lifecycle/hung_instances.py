@@ -17,8 +17,6 @@ none, and is only in the way of a kept volume. The conditions on the grace and o
 without a quorum. Zero means never. None means `KEPT_VOLUME_GRACE` if all hung ones have kept volumes, and else never.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.aws.fleet import Fleet

@@ -1,7 +1,5 @@
 """The safety check for stopping etcd because an operator has asked for a restart."""
 
-from __future__ import annotations
-
 from agent.model.etcd.cluster import Member
 from agent.model.known import NOT_ASKED
 from agent.model.observation import Observation

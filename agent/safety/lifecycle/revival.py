@@ -5,8 +5,6 @@ undoes a stop that an operator may have made on purpose. So a boot needs a lost 
 given up, no sign of an operator, and a claim in the bucket, which lets it happen only once.
 """
 
-from __future__ import annotations
-
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.bucket.generation import GenerationRecord, LeaderView
 from agent.model.bucket.kept_volumes import Ledger

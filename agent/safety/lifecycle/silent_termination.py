@@ -6,8 +6,6 @@ termination, and the other voters are a quorum that works. Without a quorum this
 may only be cut off, and its hooks then protect its writes.
 """
 
-from __future__ import annotations
-
 from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.decision.actions import CompleteHookOf
 from agent.model.etcd.cluster import Member, MemberStatus

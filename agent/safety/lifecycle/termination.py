@@ -8,8 +8,6 @@ An agent asks for a replacement by marking its own instance unhealthy, or by aba
 terminates the instance, so `check_replacement` requires that the cluster can do without its disk.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.etcd.cluster import Membership

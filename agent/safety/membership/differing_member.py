@@ -5,8 +5,6 @@ wrong data would serve. So the check reads this round's revisions itself, and co
 the database with which this agent saw them agree with the member. contributing/design.md, 7.1, has the proof.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from itertools import combinations
 

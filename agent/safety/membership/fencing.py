@@ -6,8 +6,6 @@ step of a start or a join. After a fence, the agent stops etcd and moves the dat
 Fenced data never serves again. A wrong fence costs a member, and the same mistake on every instance costs the quorum.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.decision.actions import Action, StampIdentity, StopEtcd

@@ -7,8 +7,6 @@ The conditions on differing data keep wrong data from spreading. They object onl
 an agent that does not answer cannot block every join.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.decision.actions import StampIdentity, StopEtcd

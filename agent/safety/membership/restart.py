@@ -7,8 +7,6 @@ is known (`not ….proven`). There are two main dangers:
 - The disk is a copy of another instance's, so two processes could run one member (`_may_be_a_copy`).
 """
 
-from __future__ import annotations
-
 from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.aws.partial_listing import NOTHING, described
 from agent.model.bucket.generation import FiledReport, GenerationRecord, ReportedData

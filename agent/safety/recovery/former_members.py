@@ -6,8 +6,6 @@ it had left. For example, the record names A, B and C, which AWS has long forgot
 and F. The proof may then drop A, B and C. `agent.decide.recovery.former_members` argues why that is safe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

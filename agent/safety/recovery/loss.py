@@ -11,8 +11,6 @@ and member lists without pending changes.
 A member's name is its instance's ID, so the sets of names and of instances below can be compared.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 from agent.model.aws.fleet import Fleet, InstanceState

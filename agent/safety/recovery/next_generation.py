@@ -8,8 +8,6 @@ or None if the new generation begins empty. `observed.manifest` is that of the n
 could be restored from.
 """
 
-from __future__ import annotations
-
 from agent.model.bucket.generation import GenerationRecord, Report
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.tasks import TaskEnded

@@ -1,7 +1,5 @@
 """The safety check that a new generation repeats no revision. A watcher that resumes would otherwise miss events."""
 
-from __future__ import annotations
-
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ArchiveEnd
 from agent.model.known import known_or

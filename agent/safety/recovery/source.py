@@ -18,8 +18,6 @@ compared in three ways:
     position.is_behind(end)   the log lacks this committed entry: it is too short, or has a branch there
 """
 
-from __future__ import annotations
-
 from agent.model.bucket.catalogue import start_of
 from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
 from agent.model.bucket.log_archive import ArchiveEnd, UnreadEnd

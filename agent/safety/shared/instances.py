@@ -10,8 +10,6 @@ EC2 is eventually consistent, so an instance's absence from a listing does not s
 instances that EC2 has described by ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import timedelta
 

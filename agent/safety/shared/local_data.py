@@ -3,8 +3,6 @@
 The checks of a termination use these answers, so that an instance does not end with the only copy of a write.
 """
 
-from __future__ import annotations
-
 from agent.model.bucket.snapshot import Manifest, Rescued
 from agent.model.decision.tasks import TaskEnded
 from agent.model.etcd.members import DataInspection

@@ -4,8 +4,6 @@ There are two questions about a quorum. `others_commit` is for a member that pau
 need a majority of all voters. `has_quorum_without` is for a member that is removed, which also shrinks the quorum.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from agent.model.aws.fleet import FleetDescription

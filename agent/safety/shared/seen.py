@@ -5,8 +5,6 @@ that fact is. A function that is named after a fact tests a condition on it, and
 `seen.voters(observed, lambda voters: len(voters) == 1)` asks whether a quorum lists exactly one voter.
 """
 
-from __future__ import annotations
-
 from agent.model.aws.spot import SpotAction
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.host.disk import Data, EtcdRunning, EtcdStopped, Identity, Stage

@@ -7,8 +7,6 @@ snapshot that has the copy's whole raft log.
 `observed.ancestry` has the generations from the newest back to those of the copies, each with its source snapshot.
 """
 
-from __future__ import annotations
-
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest
 from agent.model.etcd.cluster import Membership

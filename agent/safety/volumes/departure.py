@@ -5,8 +5,6 @@ For a move, the agent stops etcd without removing the member (`check_stop_for_mo
 entry that retires it (`check_retire`).
 """
 
-from __future__ import annotations
-
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.documents import MAX_UINT64
 from agent.model.etcd.cluster import Membership, MemberStatus

@@ -7,8 +7,6 @@ In this module, `entry` is always an entry of the ledger, never of the member li
 this round has read it, with the last entry of each volume.
 """
 
-from __future__ import annotations
-
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
 from agent.model.etcd.cluster import Member
 from agent.model.host.disk import Disk

@@ -9,8 +9,6 @@ A proof of loss counts parked data as having no vote. So that data must not star
 *takes over* a moved member by writing its own instance into the identity file, and only then may start it.
 """
 
-from __future__ import annotations
-
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.etcd.cluster import Member
 from agent.model.etcd.members import DataInspection

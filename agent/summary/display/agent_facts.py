@@ -11,8 +11,6 @@ The verdict and its advice stand above these lines. What would distract from tha
 decision of an agent that has nothing to do, and during an incident the hazards that cannot make it worse.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 One policy denies the calls of several agents, or several calls of one. Each error then has the same long advice.
 """
 
-from __future__ import annotations
-
 from agent.model.arrivals import denial_in
 
 

@@ -9,8 +9,6 @@ The command makes an `Overview` from the best source that it can read:
 `cells` and `tone` then give the texts and the colour of that line.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

@@ -8,8 +8,6 @@ The agent keeps trying, so its rounds alternate between starts, reads and waits,
 `Causes` therefore remembers a cause until the same check passes, or has not been made for `LONGEST_GAP`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ Most repairs need them (`NEEDED_TO`), so the agent's view names each, and `statu
 the unbroken series of failed reads of each service. This module decides whether such a series is long enough for that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

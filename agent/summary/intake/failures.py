@@ -8,8 +8,6 @@ of the same step does.
 reason. `causes.py` finds the faults that are known to need an operator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ An agent that starts during an outage has never had a list from a quorum. The su
 etcd, its data, an agent's report, a snapshot's manifest or `formed.json`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import timedelta

@@ -6,8 +6,6 @@ The record's `seed` is its source snapshot, and its `provenance` is the evidence
 evidence may be None. The cause "quorum-lost" marks a recovery by the agents, as opposed to one by an operator.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from agent.model.bucket.catalogue import source_snapshot_of

@@ -4,8 +4,6 @@ Without a quorum, `status` uses `restorable_in` to say until when the writes are
 `lacks_start` tells it whether even the data that a generation began with has no backup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import timedelta
 

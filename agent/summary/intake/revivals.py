@@ -1,7 +1,5 @@
 """Extracts from a round the agents' starts and reboots of instances: those that were tried, and those to come."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decide.lifecycle.revival.candidates import boots_wanted

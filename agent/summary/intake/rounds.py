@@ -7,8 +7,6 @@
 Most functions here only copy from the round into a record of `summary/views.py`, where each field is explained.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

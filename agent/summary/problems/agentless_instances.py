@@ -6,8 +6,6 @@ a report from each, and these never file one. An operator must learn of them bef
 A *stray* is such an instance outside the groups that run the cluster. It most likely has the tags by mistake.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from agent.model.aws.fleet import BOOTS_WITHIN, InstanceState

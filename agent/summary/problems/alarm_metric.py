@@ -5,8 +5,6 @@ faults in all views into problems. These raise no alert: an account that relies 
 CloudWatch on purpose.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.model.decision.advice import repair

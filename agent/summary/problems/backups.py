@@ -5,8 +5,6 @@ becomes a problem only when the backups are overdue, and until then `wording.wit
 retries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta

@@ -7,8 +7,6 @@ of them, and judges it for the summary. `of_clients` turns that part of the summ
 No problem here degrades the cluster: its members are not at fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

@@ -8,8 +8,6 @@ A *needed* object is one that a restore from the copy would use. A *gap* is a ne
 itself, because S3 has failed to copy it or has never tried.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta

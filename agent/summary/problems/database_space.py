@@ -13,8 +13,6 @@ For an operator, the next step follows from the sizes:
    next writes would raise the alarm again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

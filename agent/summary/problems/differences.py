@@ -7,8 +7,6 @@ inspection. A termination would also not help with a kept volume, which would br
 The member's own agent takes the same step if it has the proof. Either way, `of_differing_copies` then names that data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -25,8 +25,6 @@ The entry points are:
 - `when_it_ends` and `longest_hook`, for advice to wait until an instance is terminated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta

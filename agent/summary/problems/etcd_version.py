@@ -4,8 +4,6 @@ The agents let no such line in, but an agent of another release may have done so
 degraded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.model.decision.advice import repair

@@ -8,8 +8,6 @@ A phase says which side gets the cluster, whichever command runs. In `TAKING_OVE
 adoption, but rolls a release back. In `HANDING_OVER` the unmanaged members get it, which does the reverse.
 """
 
-from __future__ import annotations
-
 from agent.model.bucket.generation import ADOPTED
 from agent.model.bucket.handover import Direction, Phase
 from agent.model.commands import PROGRAM

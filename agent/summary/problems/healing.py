@@ -9,8 +9,6 @@ By itself, no finding degrades the cluster (`of_healing`). But if the cluster ne
 successors, waiting is in vain. The finding's fix is then advised first (`with_repairs_first`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ These are early warnings, so only a disk that is all but full degrades the clust
 `status --check`, and a script that waits for that check would wait for as long as the warning lasts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from statistics import median_low

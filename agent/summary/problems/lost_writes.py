@@ -7,8 +7,6 @@ The advice names two times, between which the lost writes were acknowledged. Bot
   member may have been cut off from a quorum that went on serving.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agent.model.commands import PROGRAM

@@ -9,8 +9,6 @@ request on a new connection to its own etcd every few seconds. The results take 
 3. `of_new_clients` turns the faults in all agents' views into problems.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

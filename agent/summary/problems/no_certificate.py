@@ -10,8 +10,6 @@ The *obstacle* is why the agent cannot issue new ones. The *remedy* is a code fo
 turns that code into advice, so that a notice cannot plant a command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Their views are not read, so the summary lacks what only they know. That degrade
 `status --check` must not take a skipped release for a finished upgrade.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from agent.model.decision.advice import repair

@@ -6,8 +6,6 @@ Each agent records these setbacks of its own member in the history, which the ag
 The problems do not degrade the cluster: only time ends them, and a script may be waiting for `status --check` to pass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Finds members that still serve although a later generation has replaced them. Their writes will be lost."""
 
-from __future__ import annotations
-
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind

@@ -4,8 +4,6 @@
 been read, and nothing is stated then. Its `result` and `at` are None if the bucket has no result yet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

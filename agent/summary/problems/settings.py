@@ -8,8 +8,6 @@ None of these problems degrades the cluster. A script that restarts one member a
 `status --check` to pass, which it never would while the other members' restarts are due.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from agent.decide.shared.fitness import RESTART

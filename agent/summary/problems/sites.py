@@ -7,8 +7,6 @@ The old site, once it is fenced, says that the cluster has moved (`move`). The n
 fenced (`unfenced`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.decide.alerts.location import after_a_move

@@ -4,8 +4,6 @@ Their members go on serving. But their group neither checks nor replaces them, a
 capacity by their number, which the wanted voters follow. The operator has chosen that, so it degrades nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.model.aws.fleet import LIVE, InstanceState

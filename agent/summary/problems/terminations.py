@@ -6,8 +6,6 @@
   A termination would then only destroy a disk. It is advised again once that problem is fixed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -9,8 +9,6 @@ The advice depends on two things:
   restart is due (`reload_due`). Until then it rejects the certificates of a new CA (`rejects_valid`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

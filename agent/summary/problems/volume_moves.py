@@ -12,8 +12,6 @@ Only the agent of a member can retire a volume. A cluster with a quorum usually 
 quorum may consist of unmanaged members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -13,8 +13,6 @@ Each wait gets a deadline (its *end*), and gives way to other advice in these ca
 The wait for a boot brings its own deadline, and no hold delays it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta

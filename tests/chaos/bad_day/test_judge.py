@@ -1,7 +1,5 @@
 """The judge of `make bad-day` fails on each thing that it is to find, and on nothing else."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`adopt` and `release`: their arguments, what they print, and when they stop waiting."""
 
-from __future__ import annotations
-
 import argparse
 import json
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """What `auth` reads of a healthy cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

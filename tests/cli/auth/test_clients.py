@@ -1,7 +1,5 @@
 """What `auth` says of the clients that it may lock out."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """`auth` against real etcd, with stand-ins for the agents, and what an agent says at `/auth`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """What stands in the way of switching authentication on, and when an agent has shown that it still works."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The check of the alarm's metric, with the real client against moto."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

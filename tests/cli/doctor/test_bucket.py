@@ -1,7 +1,5 @@
 """The doctor's checks of the bucket, and how its settings are read."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from uuid import uuid4
 

@@ -1,7 +1,5 @@
 """The doctor's checks of TLS files, by a handshake in memory, and of the password file."""
 
-from __future__ import annotations
-
 import shlex
 import textwrap
 from collections.abc import Callable

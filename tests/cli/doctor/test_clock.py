@@ -1,7 +1,5 @@
 """The doctor's checks of the clock and the time service."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import replace

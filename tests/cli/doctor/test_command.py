@@ -1,7 +1,5 @@
 """`etcd-asg-agent doctor`: exit codes, text and JSON output, and the check of the settings."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

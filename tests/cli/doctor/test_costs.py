@@ -1,7 +1,5 @@
 """The doctor's estimate of a cluster's costs, and the figures of docs/reference/costs.md."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The doctor's check that the data volume is mounted again after a reboot."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

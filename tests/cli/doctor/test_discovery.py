@@ -1,7 +1,5 @@
 """The doctor's checks of IMDS, the fleet and the peers."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The doctor's checks of the data root, and how it is read and measured."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What the doctor says that an open cluster exposes. The lab's tests ask a real etcd."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

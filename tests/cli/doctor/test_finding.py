@@ -1,7 +1,5 @@
 """Findings as text and as JSON, and the exit code."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cli.doctor.finding import document, exit_code, failure, lines, ok, unknown, warning

@@ -1,7 +1,5 @@
 """The doctor's warnings about the steps of a group's setup. tests/delivery follows their advice on the emulated AWS."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 from datetime import timedelta

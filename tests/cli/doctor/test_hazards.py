@@ -1,7 +1,5 @@
 """The doctor's findings about the AWS settings that endanger the quorum."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The doctor's warning of a group that lacks a lifecycle hook, whatever the agents remember."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The doctor's checks of the installation: the shipped files pass, and each defect fails exactly one check."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 from pathlib import Path

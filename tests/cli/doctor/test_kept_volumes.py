@@ -1,7 +1,5 @@
 """The doctor's checks of kept volumes."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """How the doctor turns a failed read into an unknown fact."""
 
-from __future__ import annotations
-
 from agent.cli.doctor.known import known
 from agent.model.known import Unknown, UnknownReason
 

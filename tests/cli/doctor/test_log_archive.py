@@ -1,7 +1,5 @@
 """The doctor's finding on the log archive. It is never a failure."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """The doctor's check that old versions and delete markers expire, and how it learns of versions and locks."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The doctor's checks of the role's permissions. No trial call may change anything."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The doctor's checks of the ports, and how their listeners are found."""
 
-from __future__ import annotations
-
 import os
 import socket
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Each kind of failed call gets its likely cause, in every check that calls AWS."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cli.doctor import authority_key, bucket, hazards, healing, kept_volumes, permissions

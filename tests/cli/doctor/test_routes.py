@@ -1,7 +1,5 @@
 """The check of the routes to AWS, with the real clients against moto."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from datetime import timedelta

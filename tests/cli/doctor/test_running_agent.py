@@ -1,7 +1,5 @@
 """Doctor repeats what this instance's agent needs an operator for."""
 
-from __future__ import annotations
-
 from agent.cli.doctor.finding import Level
 from agent.cli.doctor.running_agent import check
 from agent.model.decision.actions import AlertOperator, Decision

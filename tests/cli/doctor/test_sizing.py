@@ -1,7 +1,5 @@
 """Whether a recovery and a restore test fit on this instance."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """How the doctor reads a systemd unit with its drop-ins."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.cli.doctor.units import unit, values

@@ -1,7 +1,5 @@
 """The doctor's checks of etcd's version, its flags and the restore tool."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Starts `give-back` on a terminal, and answers its questions."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable, Iterator

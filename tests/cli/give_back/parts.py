@@ -1,7 +1,5 @@
 """The parts of `give-back` on a real etcd, for tests that act between them or at a certain write."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager

@@ -1,7 +1,5 @@
 """The records of recoveries, as the real `recover` writes them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from pathlib import Path

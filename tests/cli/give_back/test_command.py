@@ -1,7 +1,5 @@
 """`give-back` against a real etcd: what it writes, what it leaves to other clients, and how it stops."""
 
-from __future__ import annotations
-
 import random
 import signal
 import threading

@@ -1,7 +1,5 @@
 """`give-back` with the log archive, on real etcd: a namespace, and the warning of a newer state."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import shlex

@@ -1,7 +1,5 @@
 """Which keys a namespace has, and what is read from the API server's values."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """`give-back` while members of a real cluster fail. The rig's own etcd has the source, and is another cluster."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The moment before a namespace's last deletion began."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cli.give_back.moment import BeforeDeletion, Encrypted, NeverActive, StillActive, moment_in

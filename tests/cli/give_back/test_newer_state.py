@@ -1,7 +1,5 @@
 """Which later state `give-back` names."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """In which order a namespace's objects return."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Which part of the past an operator has undone. The records are those that `recover` writes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """`history`: its lines, and the command against moto with and without an agent's file."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The line of a terminated instance has AWS's cause, and none of AWS's words. From values."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cli.history import departures

@@ -1,7 +1,5 @@
 """Each outage has one line, whose bounds enclose it. From values."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """The line of a proven loss names the instances that were lost, and how. From values."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any

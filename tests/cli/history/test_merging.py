@@ -1,7 +1,5 @@
 """Each event appears once, however many agents and commands have recorded it."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

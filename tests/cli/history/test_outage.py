@@ -1,7 +1,5 @@
 """When the outage began, and how far the lost cluster was backed up. From values."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any

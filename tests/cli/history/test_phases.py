@@ -1,7 +1,5 @@
 """The phases of a recovery, from values."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Which settings count as changed between two publications. From values."""
 
-from __future__ import annotations
-
 from agent.cli.history import settings
 from agent.cli.history.timeline import Entry
 from agent.model.bucket.publication import Publication

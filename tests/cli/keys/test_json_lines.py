@@ -1,7 +1,5 @@
 """The lines of `export` and `diff --json` are what `json.dumps` writes."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

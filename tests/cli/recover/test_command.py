@@ -1,7 +1,5 @@
 """`recover`: the evidence that it shows, its refusals, the confirmation, and what it writes."""
 
-from __future__ import annotations
-
 import errno
 import json
 from dataclasses import replace

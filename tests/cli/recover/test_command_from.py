@@ -1,7 +1,5 @@
 """`recover --from` with a source outside the bucket: what is stored when, and what is written."""
 
-from __future__ import annotations
-
 import argparse
 import json
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The fence in the old site's bucket, and the command that is run again, against moto's S3."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from uuid import uuid4

@@ -1,7 +1,5 @@
 """A `recover` that stops the cluster stalls before each of its requests, and a colleague changes the hold."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """What `recover` concludes from its single read of the bucket, EC2 and etcd."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from types import SimpleNamespace

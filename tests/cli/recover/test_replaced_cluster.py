@@ -1,7 +1,5 @@
 """What `recover` reads of the cluster that it replaces: its agents' conditions, and its users and roles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What `recover --from` makes of a data directory, a file or a running member, with real etcd and moto's S3."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import lzma

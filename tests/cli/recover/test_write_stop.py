@@ -1,7 +1,5 @@
 """`recover --at`: the order in which it stops a living cluster, and what it leaves behind if it cannot finish."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """`recover --from` over a living cluster: it stops the writes if the log archive works, and does what it has shown."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`restart` by a cluster's name, against moto and the agents' real HTTP server: what it says before it asks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

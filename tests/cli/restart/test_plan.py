@@ -1,7 +1,5 @@
 """The members that `restart` chooses, their order, and its refusals. tests/simulation/test_restart.py runs it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

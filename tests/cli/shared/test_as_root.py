@@ -1,7 +1,5 @@
 """A command of root follows no link in a data root that belongs to another user. Each runs in a process of its own."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

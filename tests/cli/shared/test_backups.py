@@ -1,7 +1,5 @@
 """`--as-of` against real etcd and moto's S3."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """How commands find a member that reaches a quorum."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from functools import partial
 

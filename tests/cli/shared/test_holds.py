@@ -1,7 +1,5 @@
 """Which holds are on the whole cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.cli.shared.holds import cluster_holds

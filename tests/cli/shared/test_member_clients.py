@@ -1,7 +1,5 @@
 """The clients of a member are found in real etcd's metrics and in the kernel's socket tables."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The progress bar appears only on a terminal."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Iterator
 from contextlib import redirect_stderr

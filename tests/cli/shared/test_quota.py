@@ -1,7 +1,5 @@
 """`space` and `give-back` count with the quota that etcd runs with."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

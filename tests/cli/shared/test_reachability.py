@@ -1,7 +1,5 @@
 """How a command reaches a real etcd by the cluster's name, and what it says if it cannot."""
 
-from __future__ import annotations
-
 import socket
 from datetime import UTC, datetime, timedelta
 

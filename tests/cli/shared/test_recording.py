@@ -1,7 +1,5 @@
 """Commands record what they change, and never fail or wait long by that. Against moto."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

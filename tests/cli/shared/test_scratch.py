@@ -1,7 +1,5 @@
 """Where a command keeps its large temporary files."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`--cluster`, `--profile` and `--region`, with the real clients against moto."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The one reader of times: each form, each refusal, and that it reads back what the product and `date` print."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from datetime import UTC, datetime, timedelta

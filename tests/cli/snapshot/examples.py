@@ -1,7 +1,5 @@
 """A bucket with snapshots in each state, for the verbs of `snapshot`."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """A time is compared with S3's times. In the cases, a backup is its own time and S3's, in seconds after that time."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 from types import SimpleNamespace

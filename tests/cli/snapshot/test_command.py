@@ -1,7 +1,5 @@
 """The command line of `snapshot`."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cli import main as cli

@@ -1,7 +1,5 @@
 """What `snapshot take` prints."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cli.snapshot.creation import take

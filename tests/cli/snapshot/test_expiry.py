@@ -1,7 +1,5 @@
 """`snapshot prune`: what it deletes, and what it keeps."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

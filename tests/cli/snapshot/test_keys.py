@@ -1,7 +1,5 @@
 """`space`, `snapshot get`, `export` and `diff` on the snapshots of a real etcd, compared with what that etcd says."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

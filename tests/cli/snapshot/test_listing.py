@@ -1,7 +1,5 @@
 """`snapshot list`, and the names and ages that it shows."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

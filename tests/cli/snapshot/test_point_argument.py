@@ -1,7 +1,5 @@
 """The value of `--at`: which point it means, and how that is said back."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

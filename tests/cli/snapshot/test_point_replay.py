@@ -1,7 +1,5 @@
 """`snapshot take --at` and `snapshot list` against real etcd and moto's S3, on a machine that runs no member."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A replay for a command shows how far the download and the entries have got."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stderr
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Every option that takes a snapshot also takes a time or a revision."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import UTC, datetime

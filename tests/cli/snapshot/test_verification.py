@@ -1,7 +1,5 @@
 """`snapshot verify` and `snapshot drill`: their text, their JSON and their exit codes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """`space` never shows an old snapshot as the present."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

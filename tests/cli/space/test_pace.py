@@ -1,7 +1,5 @@
 """The choice of the earlier snapshot, and the time at which the quota is reached."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Keys add up by prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """`status`, `members`, `plan` and `history` off an instance: against moto, and the agents' real HTTP server."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

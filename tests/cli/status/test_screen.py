@@ -1,7 +1,5 @@
 """One policy denies many calls, and `status` gives its advice once."""
 
-from __future__ import annotations
-
 import pytest
 from botocore.exceptions import ClientError
 

@@ -1,7 +1,5 @@
 """`switchover` when etcd's reply is lost or negative, and against real etcd with TLS and authentication."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace

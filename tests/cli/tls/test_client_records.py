@@ -1,7 +1,5 @@
 """What `tls issue` records, and how `tls forget` and `status` treat it, on moto."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

@@ -1,7 +1,5 @@
 """What `tls` says and refuses. `tls issue` writes a key that only its owner reads."""
 
-from __future__ import annotations
-
 import stat
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta

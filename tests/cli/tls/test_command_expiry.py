@@ -1,7 +1,5 @@
 """The `tls` commands before and after the authority's expiry, on moto's Parameter Store."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from uuid import uuid4

@@ -1,7 +1,5 @@
 """`tls rotate` and a change of mode take a step only when every member is ready."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

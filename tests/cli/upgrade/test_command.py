@@ -1,7 +1,5 @@
 """`upgrade plan` and `upgrade back` on clusters given as values, and the page that describes them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The steps to another etcd version, and the stages of a downgrade."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

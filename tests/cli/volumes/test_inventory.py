@@ -1,7 +1,5 @@
 """What `volumes list` says about each volume, what it costs, and which ones `volumes delete` accepts."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cli.volumes.inventory import Inventory, Item, dollars_a_month

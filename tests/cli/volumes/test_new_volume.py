@@ -1,7 +1,5 @@
 """Whether a data volume is new, from EC2 and the boot records. In moto, each instance launches with one volume."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The database of a running etcd shows at once whether authentication is on."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The check for vanished chunks, while the agents' retention differs and changes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """What the agent finds when its settings files change while it runs."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Beside a fault of the bucket that raises no doubt about the data, a member is fenced or restarts, and no more."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Pairs of features that cannot work together are refused in both orders, and a lockout is named with its remedy."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import product
 from types import SimpleNamespace

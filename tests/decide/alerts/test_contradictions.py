@@ -1,7 +1,5 @@
 """Contradictory facts alert the operator, and etcd stays exactly as it is."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """D boots with data that B wrote: a moved volume, or a copy of a disk that is still in use."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Settings that were copied to another account or region."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

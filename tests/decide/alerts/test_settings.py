@@ -1,7 +1,5 @@
 """An instance with wrong settings alerts the operator, and replaces no member."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

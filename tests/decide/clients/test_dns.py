@@ -1,7 +1,5 @@
 """The cluster's DNS records list the serving voters. The leader's agent maintains them, and never empties them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

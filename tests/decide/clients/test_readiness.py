@@ -1,7 +1,5 @@
 """Whether clients should use this member, as `/readyz` reports it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

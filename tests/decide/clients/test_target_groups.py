@@ -1,7 +1,5 @@
 """An instance is a target while its member serves. It deregisters before its member leaves, but never as the last."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """An etcd that keeps crashing: its member rejoins while the others have a quorum, or the operator is alerted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

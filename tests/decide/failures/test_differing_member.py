@@ -1,7 +1,5 @@
 """When the local member leaves because its data differs. A leads, and C is the local member unless a test says so."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

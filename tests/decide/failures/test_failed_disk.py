@@ -1,7 +1,5 @@
 """A disk that refuses writes: the alert, the replacement, and the way out of a terminating instance."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

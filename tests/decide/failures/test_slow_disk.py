@@ -1,7 +1,5 @@
 """What a working voter is, and what the agents do about slow and hung disks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """A group with the cluster's tags and no agent: when its capacity does not count, and what it still blocks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

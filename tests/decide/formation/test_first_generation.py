@@ -1,7 +1,5 @@
 """Forming the first cluster: the instances that are awaited, the initial members, and what prevents it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """An instance that cannot start, or whose settings conflict with the others', is not chosen as an initial member."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

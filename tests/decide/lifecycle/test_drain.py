@@ -1,7 +1,5 @@
 """A terminating member reports not ready before it leaves: for one round at least, and for the drain time."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

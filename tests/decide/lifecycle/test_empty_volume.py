@@ -1,7 +1,5 @@
 """An instance with an empty volume has itself replaced when a recovery waits for another volume."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.decision.actions import AskToBeReplaced, Wait

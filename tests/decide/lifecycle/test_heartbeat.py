@@ -1,7 +1,5 @@
 """Heartbeats keep a lifecycle hook waiting while this instance is still terminating or launching."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

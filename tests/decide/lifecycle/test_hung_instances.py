@@ -1,7 +1,5 @@
 """A launching instance lets its group terminate hung instances: when, when not, and what it says meanwhile."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

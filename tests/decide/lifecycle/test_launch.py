@@ -1,7 +1,5 @@
 """The launching hook is completed once the cluster can rely on this instance."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

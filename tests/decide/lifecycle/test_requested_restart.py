@@ -1,7 +1,5 @@
 """A restart that an operator has asked for: the rule, its reasons, and its safety check."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

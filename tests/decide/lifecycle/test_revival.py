@@ -1,7 +1,5 @@
 """The agents start or reboot the members of a lost quorum: which ones, once, and what the grace makes of it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

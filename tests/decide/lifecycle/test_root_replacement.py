@@ -1,7 +1,5 @@
 """A root volume replacement: the member stays in the cluster, gives up leadership, and reboots one at a time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Voters are protected from scale-in only while the cluster cannot lose another one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

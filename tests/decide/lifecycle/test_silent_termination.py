@@ -1,7 +1,5 @@
 """A peer completes the terminating hook of a silent member: only beside a quorum, and only if allowed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

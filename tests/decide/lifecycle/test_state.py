@@ -1,7 +1,5 @@
 """The target lifecycle state, derived from IMDS and checked against the Auto Scaling group's listing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """A terminating instance's member leaves while the others serve. An instance whose data is needed is kept."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

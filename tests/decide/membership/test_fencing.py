@@ -1,7 +1,5 @@
 """Data that a newer generation or a quorum has replaced is fenced and quarantined. Unknown facts fence nothing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """An initial member starts only once: identity file, claim, then etcd."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """An initial member fetches, verifies and restores its generation's source snapshot."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

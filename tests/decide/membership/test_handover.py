@@ -1,7 +1,5 @@
 """What agents do, and leave alone, while the cluster has members without an agent."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """An initial member that cannot start gives up its slot, so that a proof of loss does not wait for it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

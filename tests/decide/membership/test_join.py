@@ -1,7 +1,5 @@
 """An instance with an empty disk joins one step per round: always as a learner, and never twice."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

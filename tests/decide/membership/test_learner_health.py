@@ -1,7 +1,5 @@
 """Only a learner that serves is promoted: by its own agent, the leader's, a terminating voter's, or `release`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta

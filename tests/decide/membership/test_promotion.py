@@ -1,7 +1,5 @@
 """A learner is promoted while the cluster needs more voters, and otherwise stays a standby learner."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

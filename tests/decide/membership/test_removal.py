@@ -1,7 +1,5 @@
 """Terminated members and stalled learners are removed, one at a time. No other member is."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """A stopped etcd restarts on its own data, whatever the other members do. A new peer URL is announced first."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """A bucket that lacks this disk's generation: when etcd restarts, and when it stays down."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """A running etcd: recording its IDs, correcting its peer URL, clearing inherited alarms."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Recovery waits for an archived newest snapshot, and uses an older one only at the operator's request."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

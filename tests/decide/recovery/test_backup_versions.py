@@ -1,7 +1,5 @@
 """A backup that seems too new for every instance hides no data that they can read."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What an agent does before the proof of loss."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.aws.archived_objects import Archived

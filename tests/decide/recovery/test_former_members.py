@@ -1,7 +1,5 @@
 """What a later member list lets the proof of loss drop. The rule and its safety check get the same cases."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

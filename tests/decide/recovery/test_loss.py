@@ -3,8 +3,6 @@
 tests/properties/test_proof_of_loss.py shows that the conditions together are sound.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any

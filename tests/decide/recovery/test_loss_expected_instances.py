@@ -1,7 +1,5 @@
 """Recovery waits for an instance that may hold data, even if no listing and no member list names it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

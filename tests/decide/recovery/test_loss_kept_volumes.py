@@ -1,7 +1,5 @@
 """The proof of loss with kept volumes: parked members are no votes, and every volume must be reported."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Recovery of a generation that is proven lost: from the best source to the next record, one step per round."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """The operator's steps for a proof of loss that no report can complete."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What an agent says while no quorum answers, and the loss is not proven."""
 
-from __future__ import annotations
-
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.known import NOT_ASKED

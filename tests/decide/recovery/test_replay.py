@@ -1,7 +1,5 @@
 """The log archive in a recovery: when it is replayed, by which agent, and what the next record is built on."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

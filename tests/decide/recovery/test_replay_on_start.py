@@ -1,7 +1,5 @@
 """A generation without a snapshot: its log archive is replayed on its start, if that can be made again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

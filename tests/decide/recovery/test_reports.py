@@ -1,7 +1,5 @@
 """The report of an agent without a working cluster: when it is written, and what it says."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

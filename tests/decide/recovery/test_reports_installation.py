@@ -1,7 +1,5 @@
 """A report passes on what its instance has for a restore."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.bucket.generation import Report

@@ -1,7 +1,5 @@
 """A new generation begins above every revision that an earlier one has served, whatever the order of recoveries."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The roll call: when agents answer it, and when it takes the place of the grace period."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

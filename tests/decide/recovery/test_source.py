@@ -1,7 +1,5 @@
 """The source snapshot of a generation, and how it is chosen."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decide.recovery.source import best_survivor, best_survivors

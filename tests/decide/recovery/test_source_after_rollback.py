@@ -1,7 +1,5 @@
 """All disks were rolled back to an older copy: how snapshots are then ordered, and compared with logs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """`recover` foresees each reason for which an agent would not start an initial member."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import product
 

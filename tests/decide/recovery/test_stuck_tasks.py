@@ -1,7 +1,5 @@
 """A rescue or fetch that lacks disk space or a permission alerts the operator, and is retried."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.decision.actions import AlertOperator, BeginTask, Wait

@@ -1,7 +1,5 @@
 """The agents begin empty only on proof that the lost generation never acknowledged a write."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A recovery with kept volumes alerts the operator when it cannot get at the raft log that it needs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

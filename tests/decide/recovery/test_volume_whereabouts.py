@@ -1,7 +1,5 @@
 """Where a kept volume is that the recovery waits for, and the step that brings it back."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """What the agents do while `recover --at` stops their generation, and after its hold has ended."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

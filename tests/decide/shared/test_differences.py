@@ -1,7 +1,5 @@
 """Wrong data does not spread: which member leads, joins, votes and leaves while one differs. A leads."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Other agents take over the work of an agent that is down."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

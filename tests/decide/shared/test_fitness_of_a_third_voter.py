@@ -1,7 +1,5 @@
 """Every rule, safety check and command agrees on whether B may stop while C still answers, but is about to stop."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """On hold, agents change nothing: no joins, removals or recovery. etcd, fencing and snapshots continue."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """How often agents call AWS after throttling, and in a large fleet."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from itertools import pairwise

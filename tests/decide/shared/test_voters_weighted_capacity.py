@@ -1,7 +1,5 @@
 """A desired capacity in weights, vCPUs or memory forms no cluster, but a running cluster is still repaired."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

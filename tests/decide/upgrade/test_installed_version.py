@@ -1,7 +1,5 @@
 """Changing etcd's minor version: up one at a time after a fresh snapshot, and down only during a downgrade."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Certificates that the agent issues, the first certificate authority, and the rolling reload of etcd."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

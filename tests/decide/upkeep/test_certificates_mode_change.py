@@ -1,7 +1,5 @@
 """A change of the TLS mode through `tls.also`: which steps work together, and how the first authority comes about."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import combinations, pairwise
 from typing import Any

@@ -1,7 +1,5 @@
 """What a new TLS connection would find: readiness, the wait behind a certificate, and restarts for changed bundles."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

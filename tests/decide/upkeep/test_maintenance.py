@@ -1,7 +1,5 @@
 """Defragmentation of a serving cluster, and the handling of a full database."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Which member's raft log an agent may ship, and the snapshot that a new series of the log archive needs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

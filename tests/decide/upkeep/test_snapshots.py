@@ -1,7 +1,5 @@
 """The schedule of snapshots, their expiry and restore tests in a healthy cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

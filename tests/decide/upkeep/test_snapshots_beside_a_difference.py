@@ -1,7 +1,5 @@
 """A member whose data differs makes no backup and proves no rollback. A leads, and B is first in turn."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

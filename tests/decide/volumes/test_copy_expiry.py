@@ -1,7 +1,5 @@
 """An older copy in a kept volume's quarantine expires only on proof. The rule and its safety check each demand it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """A terminating instance hands its kept volume over with its member."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

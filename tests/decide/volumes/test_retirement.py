@@ -1,7 +1,5 @@
 """A kept volume whose instance is terminated is retired when it is not worth waiting for."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """An instance records its kept volume in the ledger, takes over a moved member, and never starts a copy."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

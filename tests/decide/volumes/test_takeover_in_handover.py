@@ -1,7 +1,5 @@
 """A moved member during a handover: it starts if the members without an agent need it, and else names the way out."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

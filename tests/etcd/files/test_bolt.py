@@ -1,7 +1,5 @@
 """The sizes of a database, and the check of its records, on files that no etcd has written."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Comparing two databases, and computing etcd's fingerprint from a file."""
 
-from __future__ import annotations
-
 import random
 from itertools import combinations
 from pathlib import Path

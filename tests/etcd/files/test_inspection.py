@@ -3,8 +3,6 @@
 The reference is the line that raft logs at a start: term, commit, lastindex, lastterm.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -1,7 +1,5 @@
 """A database with kept keys: real etcd restores it, and has those keys with their own revisions and leases."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Inspection, rescue and restore of data that an older line of etcd wrote. The kit stores that of 3.4."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import lzma

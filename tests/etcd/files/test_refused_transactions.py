@@ -1,7 +1,5 @@
 """Which entries a replay rewrites. `archive/test_refused_transactions.py` shows the effect on real etcd."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Which database and which entries count, on files that are written here. `tasks/test_rescue.py` uses real etcd."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

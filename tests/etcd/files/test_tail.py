@@ -1,7 +1,5 @@
 """Following a raft log while it is written: only committed entries come out, whatever else the files hold."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import google_crc32c

@@ -1,7 +1,5 @@
 """The v2 data found in a member's files, against what etcd 3.6 and 3.7 do when they load those files."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

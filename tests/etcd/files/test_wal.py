@@ -3,8 +3,6 @@
 `test_inspection.py` shows that a real etcd agrees.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Example documents and snapshots, and direct access to one cluster's objects in moto's S3."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

@@ -3,8 +3,6 @@
 IAM accepts a statement whose resource or condition key does not apply to its action. That statement then never matches.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The lab's IMDS for one instance, on 127.0.0.1, behind a gateway that can inject a fault into any request."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

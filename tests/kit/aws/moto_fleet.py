@@ -1,7 +1,5 @@
 """One cluster's Auto Scaling groups and instances in moto, and the answers of AWS that moto cannot give."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 from uuid import uuid4

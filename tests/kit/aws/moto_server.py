@@ -3,8 +3,6 @@
 A `Fault` either answers instead of moto, so the request has no effect, or replaces moto's answer after the effect.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import os

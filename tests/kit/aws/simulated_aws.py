@@ -1,7 +1,5 @@
 """The simulation's S3 and EC2 as a command sees them, filled with the values of `tests.kit.examples`. No agent runs."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from unittest.mock import Mock
 

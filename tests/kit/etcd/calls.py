@@ -1,7 +1,5 @@
 """Calls to a real etcd that several tests make, and checks of how a call fails."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -4,8 +4,6 @@ Each cluster takes a random /24 of 127.0.0.0/8, so that parallel runs do not col
 and etcd's standard ports.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import itertools

@@ -1,7 +1,5 @@
 """Gives a member other data than its cluster, as etcd's issue 13766 did: it counts entries as applied that it lacks."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A member's files: filled by a real etcd, copied, damaged, inspected, and given to a real etcd again."""
 
-from __future__ import annotations
-
 import hashlib
 import http.client
 import os

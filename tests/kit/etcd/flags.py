@@ -1,7 +1,5 @@
 """The flags whose effect differs between the lines of etcd."""
 
-from __future__ import annotations
-
 FLAG_CASES = [
     ({"snapshot-count": "5000"}, "takes takes takes"),
     ({"v2-deprecation": "not-yet"}, "takes refuses refuses"),

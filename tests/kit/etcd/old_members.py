@@ -1,7 +1,5 @@
 """Real static members, as the checks of `adopt` read them: with and without TLS."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from datetime import timedelta

@@ -5,8 +5,6 @@ a voter has, it ignores an offer to lead. Either call then times out. A lineariz
 passes through the leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

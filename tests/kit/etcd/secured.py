@@ -1,7 +1,5 @@
 """A real etcd behind TLS, and clients with right and wrong certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Delays the syncs of a running etcd, by strace."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import contextmanager
 from pathlib import Path

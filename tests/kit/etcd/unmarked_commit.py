@@ -1,7 +1,5 @@
 """The data of a follower that was killed before it learned of the last commit."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What must hold for the advice of every alert. `Example` checks it, so it covers each alert that a test reaches."""
 
-from __future__ import annotations
-
 import re
 
 from agent.model.decision.actions import AlertOperator

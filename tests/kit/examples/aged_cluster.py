@@ -1,7 +1,5 @@
 """A cluster that loses all instances when it is months old. Its first member's instance is long forgotten."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """The forms in which people save a bundle of two CAs. Each function gets the two certificates in PEM."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 Form = Callable[[bytes, bytes], bytes]

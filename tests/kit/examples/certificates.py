@@ -1,7 +1,5 @@
 """Examples with TLS: certificates of the agents' own authority, and members with other TLS settings."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Clusters whose databases have unused space."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads what an example decides: its alert, its task, its record, and what blocks it."""
 
-from __future__ import annotations
-
 from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import AlertOperator, BeginTask, CreateGeneration, Wait

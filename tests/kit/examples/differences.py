@@ -1,7 +1,5 @@
 """Examples of a healthy cluster in which one member has other data than the majority."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """EBS volumes, their entries in the ledger, and the instances of their zone."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Clusters whose members run given versions of etcd, as `upgrade` sees them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Examples of a member whose generation has been replaced."""
 
-from __future__ import annotations
-
 from agent.model.host.disk import Data, Disk, Stage
 from tests.kit.examples.cluster import TIMEOUT, A, D, E, Example, a_healthy_three, a_stopped_member, identity, record
 

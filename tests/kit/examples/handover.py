@@ -1,7 +1,5 @@
 """Values for handovers: members without an agent, entries, and a cluster as `adopt` and `release` see it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Examples with hung instances, as their replacement D sees them while its launching hook waits."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

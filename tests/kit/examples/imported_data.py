@@ -1,7 +1,5 @@
 """Data that `recover --from` has imported, and recovery reports during a handover."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.bucket.handover import Phase

@@ -1,7 +1,5 @@
 """Examples with kept volumes. A, B and C each began on their own volume, and D and E replace B and C."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Examples of an instance that Auto Scaling is launching or terminating."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.ids import InstanceId

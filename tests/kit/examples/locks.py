@@ -1,7 +1,5 @@
 """The keys of locks at two points in time, as `recover` compares them."""
 
-from __future__ import annotations
-
 from agent.cli.recover.plan.locks import Comparison, layout_of
 from agent.model.etcd.key_state import KeyState, KeyStates
 from tests.kit.examples.cluster import all_terminated

@@ -1,7 +1,5 @@
 """Chunks and ends of the log archive, and examples in which only the bucket is left."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

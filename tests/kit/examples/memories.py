@@ -1,7 +1,5 @@
 """Builds a `Memory` from flat keywords, so that a test names only what matters to it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import fields, replace
 from datetime import UTC, datetime

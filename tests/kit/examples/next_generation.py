@@ -1,7 +1,5 @@
 """The rescue of a survivor's data, and a disk that has fetched the next generation's snapshot."""
 
-from __future__ import annotations
-
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued
 from agent.model.decision.tasks import PrepareRescue, TakeSnapshot
 from agent.model.host.disk import Data, Disk

@@ -1,7 +1,5 @@
 """An old cluster that passes the checks of `adopt`, as values. Each case of a test changes one thing in it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A point in time, and recovery reports with a log archive."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

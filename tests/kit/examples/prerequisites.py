@@ -1,7 +1,5 @@
 """What a new instance needs, as the Terraform module sets it up, and with one thing changed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A new learner that has missed its own publication."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """An example of a kept volume that holds copies of two earlier generations in quarantine."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Recovery reports for tests, as `recover` would read them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

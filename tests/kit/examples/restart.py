@@ -1,7 +1,5 @@
 """Examples of an operator's request to restart etcd."""
 
-from __future__ import annotations
-
 from agent.model.bucket.restart_request import RestartRequest
 from tests.kit.examples.cluster import NONCE, Example
 

@@ -1,7 +1,5 @@
 """Examples in which B and C are stopped or hang, as the replacement D sees them. A survives."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

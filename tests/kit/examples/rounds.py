@@ -1,7 +1,5 @@
 """Finished rounds of the loop, and the metrics that they leave."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 from agent.model.decision.actions import Decision, NoAction, Outcome, Result

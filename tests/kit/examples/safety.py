@@ -1,7 +1,5 @@
 """What the tests of the safety checks share."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.bucket.generation import (

@@ -3,8 +3,6 @@
 The Cart `big`, a custom resource, owns the ConfigMap `of-the-cart`. The claim `data` names the volume `disk-1`.
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Examples of a healthy cluster with given snapshots in its bucket."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from agent.model.bucket.snapshot import Origin

@@ -1,7 +1,5 @@
 """A new site whose agents tell what they have, for a planned move."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

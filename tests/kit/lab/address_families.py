@@ -1,7 +1,5 @@
 """Checks that a lab's members and agents use only one address family."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

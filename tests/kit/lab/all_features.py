@@ -5,8 +5,6 @@ module's maintenance policy, and enforced IAM. Clients use etcdctl: etcd's JSON 
 from a certificate.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

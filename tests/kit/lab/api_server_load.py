@@ -1,7 +1,5 @@
 """A client like Kubernetes' API server: updates, deletions, short leases, and compactions to the last one's time."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import random

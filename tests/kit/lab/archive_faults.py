@@ -3,8 +3,6 @@
 Each scenario fails if a write is lost that should survive. It returns the seconds that it measured, and bounds none.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

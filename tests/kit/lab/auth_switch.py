@@ -1,7 +1,5 @@
 """Switches authentication on with `auth enable`, in a lab that is ready for it."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A lab whose etcd has authentication on, and whose agents log in with root's password."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -3,8 +3,6 @@
 Facts about a snapshot come from its bytes and its manifest, never from an agent.
 """
 
-from __future__ import annotations
-
 import base64
 import io
 import json

@@ -1,7 +1,5 @@
 """Damages a member's data in a lab, and checks that the member joins again."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Gives a lab another version of etcd: by a new image, or in place."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

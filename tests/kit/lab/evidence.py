@@ -1,7 +1,5 @@
 """Readers of the bucket, the disks, the logs and the processes of a lab. None of them changes anything or waits."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Lab fixtures. Each lab has its own folder and loopback block, so that several can run at once."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress

@@ -4,8 +4,6 @@ It knows nothing of the outage, the lab or the agent's code. It fails if a wait 
 fails, or if status still gives the same advice long after its steps were taken.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence

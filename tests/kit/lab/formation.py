@@ -3,8 +3,6 @@
 Each cluster gets empty disks and its own prefix in the bucket.
 """
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Operations on the lab's Auto Scaling group and load balancer."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from agent.lab.client import Instance, Lab

@@ -1,7 +1,5 @@
 """Tools for `adopt` and `release`: static members, the commands as processes, and what must hold all the while."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -3,8 +3,6 @@
 Every wait has a time limit and names what it waits for. A failed read returns None, never an empty answer.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

@@ -1,7 +1,5 @@
 """The policy of the instance role in a lab, and the calls that it denied."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Tools for labs with kept volumes: their settings, which member is on which volume, and a steady write load."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Object Lock on a bucket of the lab."""
 
-from __future__ import annotations
-
 from agent.lab.client import Lab
 
 

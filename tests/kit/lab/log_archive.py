@@ -1,7 +1,5 @@
 """Tools for the lab tests of the log archive: a cluster that has one, writes that reach it, and sudden deaths."""
 
-from __future__ import annotations
-
 import base64
 import os
 import signal

@@ -1,7 +1,5 @@
 """A lab in which some instances run the agent of a release, and others that of this checkout."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

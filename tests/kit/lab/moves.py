@@ -1,7 +1,5 @@
 """Tools for the tests of `recover --from-copy`: the command, the copy's true end, and the signs of a fenced site."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """A cluster of a lab as its users meet it: by its name, from their own machines, under the printed policies."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Mapping, Sequence

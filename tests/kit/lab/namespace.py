@@ -3,8 +3,6 @@
 It needs root. Without root the test is skipped with a hint.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

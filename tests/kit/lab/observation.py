@@ -3,8 +3,6 @@
 Actions are read from the member list and the logs, never inferred from timing.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

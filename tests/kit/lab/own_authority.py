@@ -1,7 +1,5 @@
 """A lab with the agents' own certificate authority: its `tls` commands, and a client with an issued certificate."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

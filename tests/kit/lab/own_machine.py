@@ -4,8 +4,6 @@ Its home is empty, and no variable names a settings file. Its metadata endpoint 
 the lab's firewall drops its packets to everything but the emulated AWS, which needs root and nft.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socketserver

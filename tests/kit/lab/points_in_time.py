@@ -1,7 +1,5 @@
 """Writes a varied history with its hashes, and checks snapshots of its points in time with etcd's own tools."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

@@ -6,8 +6,6 @@ The shells have the real `etcdctl`, `curl` and `aws`, and only the rights of the
 The kit's own client has `lab.tls` and the etcd user `OBSERVER`, so `Writer`, `is_whole` and their like work unchanged.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import tomllib

@@ -1,7 +1,5 @@
 """Runs `recover` on an instance of a lab."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ What a surviving member held is read from its files without the agent's code. A 
 it acknowledges the write.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import math

@@ -1,7 +1,5 @@
 """Carries the versions and delete markers of one lab's bucket to another's, late and in any order, as S3 may."""
 
-from __future__ import annotations
-
 import random
 import threading
 import time

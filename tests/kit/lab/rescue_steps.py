@@ -1,7 +1,5 @@
 """The steps of a rescue, and the death of the rescuing agent at one of them."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable

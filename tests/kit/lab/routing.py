@@ -1,7 +1,5 @@
 """Where a lab sends its clients: the addresses in DNS, and the load balancer's healthy targets."""
 
-from __future__ import annotations
-
 import dns.message
 import dns.query
 

@@ -1,7 +1,5 @@
 """Several clusters in one account: further groups beside a lab's own, each with its role and its settings."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@
 the real programs, and only the instance's role.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

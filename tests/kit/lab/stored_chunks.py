@@ -1,7 +1,5 @@
 """Reads the log archive in a lab's bucket without the agent's code, and finds its gaps."""
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """A lab with a target group, whose AWS refuses all that the real one may refuse."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace

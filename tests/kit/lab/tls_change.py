@@ -1,7 +1,5 @@
 """A lab whose instances are launched with different TLS settings."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from agent.lab.client import Instance, Lab

@@ -1,7 +1,5 @@
 """The files of `tls.mode = "files"` in a lab."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from dataclasses import dataclass

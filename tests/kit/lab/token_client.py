@@ -3,8 +3,6 @@
 It probes logins, over gRPC and without deadlines, and keeps each error. For load there is `tests.kit.load`.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import contextmanager

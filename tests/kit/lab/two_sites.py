@@ -8,8 +8,6 @@
 Each lab is an AWS of its own, so two in one region stand for two sites that only their profiles tell apart.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

@@ -4,8 +4,6 @@ After each step every voter must serve every acknowledged write. Only the last t
 the disks, may lose writes: those that neither a surviving disk nor a snapshot holds.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field

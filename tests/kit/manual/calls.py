@@ -1,7 +1,5 @@
 """The single commands in the manual's pages: those in blocks, and those in prose."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -1,7 +1,5 @@
 """The changelog's steps for a user of the last release, whatever the heading of this release is."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

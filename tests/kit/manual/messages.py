@@ -1,7 +1,5 @@
 """Extracts from the agent's source the messages that the docs must explain. `…` replaces each interpolated value."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A test names the sections that it runs with `@runs("everyday.md#hold")`, or a wh
 yields their shell blocks, and the test fails if it leaves one. A block that no test can run begins with `NOT_RUN`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The renewal job of tls.md: its units and its script as the page prints them."""
 
-from __future__ import annotations
-
 import re
 
 from tests.kit.manual.pages import Block, tokens

@@ -1,7 +1,5 @@
 """Splits docs/operate.md into its entries, and finds what each says about an alert, a reason or a wait."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Runs `recover` on the simulation's bucket, with an operator who confirms by flags or at a terminal."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from dataclasses import dataclass, field, replace
 from pathlib import Path

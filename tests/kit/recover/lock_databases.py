@@ -1,7 +1,5 @@
 """A fake of the databases in which `recover` compares and merges the keys of locks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """A living cluster in virtual time, whose writes `recover` stops before it records the next generation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta

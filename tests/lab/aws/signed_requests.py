@@ -1,7 +1,5 @@
 """Builds the WSGI environment of a signed request to the emulated AWS."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The answers that the emulated AWS falsifies."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.lab.aws.answers import emptied, error_body, without

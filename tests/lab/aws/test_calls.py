@@ -1,7 +1,5 @@
 """Names the call that a request makes."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.lab.aws.calls import read_call

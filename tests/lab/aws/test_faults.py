@@ -1,7 +1,5 @@
 """The lab's faults hit the calls that they select, look like those of AWS, and end."""
 
-from __future__ import annotations
-
 import threading
 import time
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Which calls an injected fault meets. No lab runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.lab.aws.calls import Call

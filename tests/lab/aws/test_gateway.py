@@ -1,7 +1,5 @@
 """The gateway in front of moto."""
 
-from __future__ import annotations
-
 import io
 import threading
 from typing import Any

@@ -1,7 +1,5 @@
 """The lab's S3 refuses what AWS refuses in a bucket with Object Lock."""
 
-from __future__ import annotations
-
 import uuid
 from typing import Any
 

@@ -1,7 +1,5 @@
 """With a refusal switched on, the lab rejects a request as AWS does. Otherwise it accepts the request."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

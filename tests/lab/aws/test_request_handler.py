@@ -1,7 +1,5 @@
 """The writes in which a response leaves. A socket that keeps packets apart shows each."""
 
-from __future__ import annotations
-
 import socket
 
 from werkzeug.serving import make_server

@@ -1,7 +1,5 @@
 """The load balancer's decisions, with values. No lab runs."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The lab as a newcomer uses it: `lab up`, what it suggests, `lab on`, and the runbook's programs on an instance."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Each command that `status` can print works after `lab on ID`. The commands are collected from the agent's source."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -1,7 +1,5 @@
 """The account of writes on which the demo and the lab tests rely."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

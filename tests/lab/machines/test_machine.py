@@ -1,7 +1,5 @@
 """The lab's machines: the agent's environment, its restarts, power, disks and addresses."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Removes what a lab has left behind."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 import time

@@ -1,7 +1,5 @@
 """The lab's load balancer carries connections as a Network Load Balancer does."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """The lab's name server answers from the emulated Route 53, as a caching resolver does."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The AWS CLI command that restores an archived snapshot."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

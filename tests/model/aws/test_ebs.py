@@ -1,7 +1,5 @@
 """The tags of kept volumes, and the proof that one never held data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

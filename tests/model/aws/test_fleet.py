@@ -1,7 +1,5 @@
 """Which instances of a fleet count, and its desired capacity."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

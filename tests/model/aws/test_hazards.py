@@ -1,7 +1,5 @@
 """Each hazard in AWS is found on its own, with the command that fixes it."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 from typing import Any

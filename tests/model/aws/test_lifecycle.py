@@ -1,7 +1,5 @@
 """The phase of each lifecycle state in Auto Scaling's API."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

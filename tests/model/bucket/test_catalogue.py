@@ -1,7 +1,5 @@
 """After a rollback, "the newest snapshot" is the same for every user of the catalogue."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

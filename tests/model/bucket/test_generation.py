@@ -1,7 +1,5 @@
 """The raft index of a restore is above every earlier one, and a claim says that its member restores at it."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The documents of a handover."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The documents of kept volumes."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The documents of the log archive, and the snapshots that points in time start from."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import timedelta

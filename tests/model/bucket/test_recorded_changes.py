@@ -1,7 +1,5 @@
 """The names and contents of the objects that keep the history."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 

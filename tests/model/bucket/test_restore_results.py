@@ -1,7 +1,5 @@
 """When a snapshot's failed restore test stays in force."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Which snapshots expire, for any listing and any retention settings."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """What two sites' buckets say of each other."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

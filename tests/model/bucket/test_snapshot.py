@@ -1,7 +1,5 @@
 """Snapshot names, manifests and restore test records. test_documents_strictness.py covers invalid fields."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What the commands add to `hold.json`."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

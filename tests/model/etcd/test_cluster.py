@@ -1,7 +1,5 @@
 """Quorums, voter targets, member lists and the answers of members."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

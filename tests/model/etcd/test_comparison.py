@@ -1,7 +1,5 @@
 """Which members differ from a majority, by their answers to Status."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import accumulate, combinations_with_replacement, product
 

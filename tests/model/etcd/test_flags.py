@@ -1,7 +1,5 @@
 """Which flags each line of etcd refuses or ignores."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.etcd.flags import Effect, FlagVerdict, fix_for, is_for_another_line, unfit_flags

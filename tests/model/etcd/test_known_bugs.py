@@ -1,7 +1,5 @@
 """The release that is advised for each line is the first without a known bug."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.etcd.known_bugs import bugs_of, fixed_release

@@ -1,7 +1,5 @@
 """Entries of the member list, and whether one raft log contains what another knows to be committed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

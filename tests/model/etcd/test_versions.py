@@ -1,7 +1,5 @@
 """etcd's version numbers, and the versions that the agent advises against."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.etcd import versions

@@ -1,7 +1,5 @@
 """Which of etcd's last words mean damaged data."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.host.disk import EtcdStopped

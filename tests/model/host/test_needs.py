@@ -1,7 +1,5 @@
 """What a restore test must find before it makes a copy. The tests of `doctor` and status cover `needs_of`."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.model.host.needs import Room, lack_for_restore_test

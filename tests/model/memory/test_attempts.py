@@ -1,7 +1,5 @@
 """The ledger of attempts stays small, and says when an action may be tried again."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from functools import reduce
 

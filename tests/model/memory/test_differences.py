@@ -1,7 +1,5 @@
 """A finding while the members change. A and B have shown that C differs."""
 
-from __future__ import annotations
-
 from agent.model.ids import InstanceId
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import MEMBERS, B, C, D, E, Example

@@ -1,7 +1,5 @@
 """The memory between rounds, in the order of the fields of `Memory`. The attempts are in test_attempts.py."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """The safety checks reject an unsafe identity file, fence or quarantine, whatever rule chooses it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

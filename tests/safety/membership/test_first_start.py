@@ -1,7 +1,5 @@
 """The safety checks reject an unsafe claim or first start, whatever rule chooses it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

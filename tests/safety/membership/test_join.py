@@ -1,7 +1,5 @@
 """The safety checks reject an unsafe join or promotion, whatever rule chooses it."""
 
-from __future__ import annotations
-
 from agent.model.decision.actions import (
     AddLearner,
     PromoteMember,

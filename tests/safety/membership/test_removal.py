@@ -1,7 +1,5 @@
 """The safety checks reject an unsafe removal, whatever rule chooses it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The safety checks reject a rescue without a proof of loss, whatever rule chooses it."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.decide.recovery.exclusions import known_log_end

@@ -1,7 +1,5 @@
 """The safety checks reject an unsafe replacement of a generation, whatever rule chooses it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """The safety checks reject a source that is not the best, whatever rule chooses it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.bucket.generation import (

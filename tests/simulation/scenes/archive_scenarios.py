@@ -1,7 +1,5 @@
 """Building blocks of the scenarios with the log archive."""
 
-from __future__ import annotations
-
 from agent.model.bucket.log_archive import Series
 from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import InstanceId

@@ -1,7 +1,5 @@
 """Building blocks of the scenarios with DNS."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.aws.dns import DnsNames

@@ -1,7 +1,5 @@
 """The fixtures that create simulators. A failing test prints the end of its timeline."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The building blocks of handover tests: starting states, faults at a chosen step, and the checks of the outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from agent.model.bucket.handover import Phase

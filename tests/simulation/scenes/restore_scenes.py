@@ -1,7 +1,5 @@
 """Scenes for `recover --from-copy`, `--planned` and `--as-of`, their faults, and what is true afterwards."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Building blocks of the scenario tests: seeds, starting states, faults and queries."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Building blocks of the scenarios with certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from agent.model.ids import InstanceId

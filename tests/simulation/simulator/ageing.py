@@ -4,8 +4,6 @@ The real agents do every replacement, file every report and take every snapshot.
 skipped, so the bucket has a snapshot for each calm, and not for each hour and day.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import replace

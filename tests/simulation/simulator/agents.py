@@ -1,7 +1,5 @@
 """One simulated agent process: the real loop with fake clients. A crash loses its memory."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """EC2's answers when an agent starts or reboots an instance, and what the boot then does."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from enum import Enum, auto

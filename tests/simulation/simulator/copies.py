@@ -3,8 +3,6 @@
 A `Sim` holds closures and generators, so it cannot be copied as a value.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import pickle

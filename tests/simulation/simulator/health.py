@@ -8,8 +8,6 @@
 - Without `hooks`, a new instance is in service at once, and an old one ends after a few seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING

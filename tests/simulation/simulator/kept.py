@@ -8,8 +8,6 @@ and the disks of terminated instances count as surviving. In addition:
 - A voter on a kept volume is removed by another agent only after the volume is retired.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import copy
 from dataclasses import replace

@@ -4,8 +4,6 @@ A log is represented by its last entry, because each entry points to the previou
 diverging logs are branches of a tree, and nothing is copied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Simulated instances with their disks, and the simulator's exceptions."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The production example's settings, as the simulated agents' policy."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from dataclasses import replace

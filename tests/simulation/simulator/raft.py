@@ -13,8 +13,6 @@
 - Two members are connected if either knows the other's address. A removed member exits once it reaches another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -10,8 +10,6 @@ The guarantees after a rollback of all disks:
 - A snapshot of the current history is never marked as undone.
 """
 
-from __future__ import annotations
-
 from itertools import takewhile
 from random import Random
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """A group in another region, with a copy of the first one's settings. The two share only the bucket and the time."""
 
-from __future__ import annotations
-
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import GenerationRecord
 from tests.simulation.simulator.machines import Broken

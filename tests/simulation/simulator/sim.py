@@ -11,8 +11,6 @@ the timeline of a run. The `weather` gives each new agent its faults. A cluster 
 its full size. In test parameters `seed` is the random seed; in a record or a lineage it is the source snapshot.
 """
 
-from __future__ import annotations
-
 import random
 import signal
 from collections.abc import Callable, Collection, Iterator

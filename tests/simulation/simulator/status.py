@@ -1,7 +1,5 @@
 """The real summary of one simulated agent. It is refreshed only when an operator looks, and without threads."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from concurrent.futures import Future
 from dataclasses import replace

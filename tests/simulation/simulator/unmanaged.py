@@ -7,8 +7,6 @@ The guarantees of `promises` hold, and the disks of unmanaged members count. In 
 - No generation is written while an unmanaged member is neither removed nor excluded, even if it is a learner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """`status` and the page over real sockets, with the thread that refreshes the summary."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

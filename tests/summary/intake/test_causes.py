@@ -1,7 +1,5 @@
 """A cause that only an operator can mend is in the first line of every instance's status, in place of a wait."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """`status` names the agents that cannot read the bucket or EC2, the error, and what that stops."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """An instance of the fleet without an agent would block a recovery, so it is named while the cluster still serves."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """A denial of the backups is a problem at once. Any other failure shows in the second line until it has lasted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The warning before a client's certificate expires, and what the agents read for it."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from datetime import timedelta

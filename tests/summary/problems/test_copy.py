@@ -1,7 +1,5 @@
 """What the summary and the gauge make of a check of the bucket's copy."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from datetime import timedelta

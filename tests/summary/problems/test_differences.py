@@ -1,7 +1,5 @@
 """What status says about a member whose data differs from the majority's. A leads."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

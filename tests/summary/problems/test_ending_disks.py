@@ -1,7 +1,5 @@
 """Status says about when a group ends a disk, how to gain time, and the quick way out of a hung majority."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

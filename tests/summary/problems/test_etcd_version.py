@@ -1,7 +1,5 @@
 """Status says what is untested while a member runs an etcd that is newer than the supported lines."""
 
-from __future__ import annotations
-
 from tests.kit.examples.cluster import B, C
 from tests.summary.scene import Scene
 

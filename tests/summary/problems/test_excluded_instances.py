@@ -1,7 +1,5 @@
 """When the advice about an excluded instance ends."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """`status` never asks for the return of an instance that AWS has forgotten."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.model.decision.advice import Do

@@ -1,7 +1,5 @@
 """The summary before, during and after `adopt` and `release`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

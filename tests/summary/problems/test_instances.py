@@ -1,7 +1,5 @@
 """A disk that fills up and a clock that drifts are named before they stop anything."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """An agent that etcd's authentication locks out names the cause and the remedy."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.decide.table import decide

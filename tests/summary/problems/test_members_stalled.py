@@ -1,7 +1,5 @@
 """What status says about members that answer, and do not work."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """What the verdict says of a member that serves its open connections, and fails requests on new ones."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

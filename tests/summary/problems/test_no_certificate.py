@@ -1,7 +1,5 @@
 """With `http.tls`, an instance without a usable certificate shares no view. Its notice names the cause instead."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Exits of etcd and elections are named once they recur, unless they were deliberate."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

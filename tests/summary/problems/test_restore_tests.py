@@ -1,7 +1,5 @@
 """`status` says why a restore test did not pass, and shows an overdue one when the alert EtcdDrillOld does."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

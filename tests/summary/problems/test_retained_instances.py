@@ -1,7 +1,5 @@
 """A group that retains instances may never terminate a silent one. So status awaits no such termination."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

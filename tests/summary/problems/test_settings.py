@@ -1,7 +1,5 @@
 """Status shows what runs, and says which restart would bring the settings into force."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

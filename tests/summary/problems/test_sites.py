@@ -1,7 +1,5 @@
 """What the summary says of an old site that is not fenced, and at that site."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What `status` says of instances that an operator has put in Standby."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """No advice terminates an instance that is to be left alone, and the advice still leads on."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What the verdict says of certificates that expire, of handshakes that fail, and of restarts for new authorities."""
 
-from __future__ import annotations
-
 import logging
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Backups that leave the bucket although retention keeps them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

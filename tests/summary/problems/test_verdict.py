@@ -1,7 +1,5 @@
 """The verdict in each situation, and the advice that goes with it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """A wait has an end, and gives way when it cannot be relied on."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import timedelta

@@ -3,8 +3,6 @@
 Exit code 1 if the run fails. Each trouble's log lines stay in .cache/bad-day/troubles.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import shutil

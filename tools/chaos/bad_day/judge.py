@@ -1,7 +1,5 @@
 """Judges the figures of a bad day: log lines for each trouble, and growth of what an agent process holds."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields

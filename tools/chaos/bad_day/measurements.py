@@ -1,7 +1,5 @@
 """Reads an agent's usage from /proc and its new lines from its log."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from dataclasses import astuple

@@ -3,8 +3,6 @@
 Two instances, the veterans, keep their agent processes. What ends an agent happens to the third instance.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable, Iterator, Mapping

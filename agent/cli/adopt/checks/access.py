@@ -7,8 +7,6 @@ Each finding names its check and says what was found. Unless it is `ok`, the imp
 refuses the adoption, and a warning does not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.cli.adopt.checks.old_cluster import LOCAL_HOSTS, ClusterFacts, OldMember, listed, own_urls

@@ -4,8 +4,6 @@ During `adopt`, each member of the new Auto Scaling group (the "group") receives
 Only this instance's disk is measured, and it stands for those of the whole group.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from datetime import timedelta

@@ -8,8 +8,6 @@ Each function raises Unavailable if its page cannot be read. The reason OURS the
 checks advise on the certificates.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ agents of the new Auto Scaling group (the "group") will add their members to it,
 must be able to take another member, and to keep its quorum meanwhile. Any failure refuses the adoption.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

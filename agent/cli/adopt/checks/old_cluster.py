@@ -8,8 +8,6 @@ each client URL is asked with them first. Those of "the operator" are the certif
 are used where the agents' credentials fail, so that the other checks can still run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace

@@ -9,8 +9,6 @@ notes the sender of each request. No etcd runs behind that learner, and a learne
 - It always tries to remove the learner. One that a killed probe has left behind is used, and then removed.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import socketserver

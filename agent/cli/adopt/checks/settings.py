@@ -8,8 +8,6 @@ etcd reveals its quota as a metric, and its command line at /debug/vars. A flag 
 the environment, so it is unknown and never taken for etcd's default.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence

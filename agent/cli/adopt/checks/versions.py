@@ -8,8 +8,6 @@ The agents check the versions before they join (`decide/upgrade/checks.py`). Thi
 advance, so that an adoption does not begin only to wait for joins that never happen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from agent.cli.adopt.checks.old_cluster import ClusterFacts, listed

@@ -5,8 +5,6 @@ The two sides are the fleet's members, also called "managed", and the unmanaged 
 the way, or None if nothing does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit

@@ -18,8 +18,6 @@ Members leave one at a time: learners, silent voters, followers, and the leader 
 No voter is removed unless the voters that answer are a quorum without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta

@@ -7,8 +7,6 @@ A `Member` is an item of etcd's member list. An `UnmanagedMember` is the bucket'
 `Member` by ID or name. It has no ID while `release` has yet to add it, and then matches by peer URL.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from agent.model.aws.fleet import Fleet

@@ -4,8 +4,6 @@ A handover has two sides, the fleet's members and the unmanaged ones. Its state 
 *entries* (`Handover`). The last entry has the phase, and names the unmanaged members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

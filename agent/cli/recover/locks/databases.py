@@ -9,8 +9,6 @@ A member's snapshot (`of_member`) is the fallback. That can fail once the cluste
 accepts no password, so this command cannot log in at a member again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace

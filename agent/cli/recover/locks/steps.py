@@ -21,8 +21,6 @@ If keys cannot be kept, the first row that applies decides:
     otherwise, as for a lost cluster or another's backup      a warning, and the locks go back
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator

@@ -12,8 +12,6 @@ A `Comparison` has the relevant keys in two states: `then` in the source, and `n
                                below which every key is a lock (`whole`)
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any

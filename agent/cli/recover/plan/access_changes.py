@@ -1,7 +1,5 @@
 """Tells the operator how a recovery changes who may use the cluster: a source brings its own users and roles. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 

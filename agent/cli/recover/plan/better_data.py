@@ -9,8 +9,6 @@ that would keep it. Nothing here refuses a plan or changes its source.
 3. The functions under "in words" make warnings of those, and of the places that cannot be read.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ the shown plan lacked. A key that both have was accepted, and a key that has gon
 A concern's text is printed only in that refusal. So it says what has changed, and need not be true of the shown plan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

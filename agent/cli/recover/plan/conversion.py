@@ -3,8 +3,6 @@
 etcd converts its data when it runs on it, by one minor version. So the operator runs each skipped version once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agent.model.etcd.versions import ONE_LINE_AT_A_TIME, Minor, dotted

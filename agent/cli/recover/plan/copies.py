@@ -16,8 +16,6 @@ says which snapshot of the old site the state comes from (`base`), and of which 
 sets that field, and gives it chunk 0 if nothing was replayed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta

@@ -3,8 +3,6 @@
 The agents then choose the data, and write the next record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.cli.recover.plan import imports, suggestions, undo

@@ -10,8 +10,6 @@ The second half has the advice for a handover. The agents cannot read the disks 
 import saves the writes that those members alone have. `--exclude unmanaged` says that they are stopped for good.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterator
 

@@ -21,8 +21,6 @@ In this module, "then" is the state in the source, and "now" is the cluster's pr
    now and all others as they were then. `is_faithful` checks the result.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Whether a live cluster can move to another site without losing a write. Pure."""
 
-from __future__ import annotations
-
 from agent.cli.recover.plan.points import living_cluster
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.model.hold import Hold

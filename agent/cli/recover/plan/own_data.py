@@ -9,8 +9,6 @@ Another cluster's data does not: that of a rehearsal, or the empty one that new 
 `source` is the manifest of the state to restore. `facts.head` is this site's newest record, not the copy's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.cli.recover.plan import suggestions

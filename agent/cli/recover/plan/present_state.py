@@ -8,8 +8,6 @@ Two snapshots must be told apart. `source` is what the operator wants to restore
 newest generation itself began from (`head.seed`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.cli.recover.plan.points import last_known_revision, living_cluster

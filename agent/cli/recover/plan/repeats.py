@@ -16,8 +16,6 @@ was restored, as in `--give-up generation-2`. The copy is then restored again, a
 run once more by accident, "generation-2" no longer matches, so nothing is restored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 What differs by the kind of source comes from `plan.source`, as `Terms`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from agent.cli.recover.plan import better_data, imports, own_data, suggestions, undo

@@ -1,7 +1,5 @@
 """What the planner of a manual recovery returns: a `RecoveryPlan`, or a `Refusal`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

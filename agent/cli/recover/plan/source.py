@@ -10,8 +10,6 @@ fresh facts before the record is written.
 as it was. `facts.copy` is set only with `--from-copy`.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace

@@ -10,8 +10,6 @@ An inspection's `users` has three states: a tuple of names if authentication is 
 the backup could not be read. Its `accounts` have the details, and mean nothing in the last case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

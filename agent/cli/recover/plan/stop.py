@@ -14,8 +14,6 @@ log archive itself. It then passes the result to `with_stop`.
 A log archive that does not work never refuses `--from`: `--at` is refused then, and advises `--from` instead.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.cli.recover.plan.points import deletes_go_on, living_cluster, why_the_end_is_not_kept

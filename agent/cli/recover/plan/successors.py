@@ -16,8 +16,6 @@ been reached, or has not said it. `backup` is the inspection of the source, and 
 settings. A planned move that is still *ahead* (`is_move_ahead`) has yet to stop and fence the old site.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta

@@ -7,8 +7,6 @@ of `recover` that keeps a known disk or the log archive. All advice follows two 
 - A command is named only if `recover` accepts it in this situation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.cli.recover.plan.points import living_cluster, why_the_end_is_not_kept

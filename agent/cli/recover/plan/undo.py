@@ -10,8 +10,6 @@ A `Holding` is the best data in one kind of place. `facts.live` is set only with
 bucket as it was, so its log archive and its snapshots are not offered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

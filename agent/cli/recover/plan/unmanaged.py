@@ -4,8 +4,6 @@ They read no record, so nothing fences them. Every plan needs the operator to st
 `--exclude unmanaged`. That one name, `UNMANAGED`, stands for all of them.
 """
 
-from __future__ import annotations
-
 from agent.cli.recover.plan import imports
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import Source

@@ -1,7 +1,5 @@
 """The options of `recover` for restoring a copy of another site's bucket, and their checks."""
 
-from __future__ import annotations
-
 import argparse
 import re
 

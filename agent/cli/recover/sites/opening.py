@@ -7,8 +7,6 @@ The command first calls `TwoSites.restored`. If this site already comes from tha
 must not replace this site's data (`sites.rerun`). Otherwise `TwoSites.copy_site` returns the steps of the restore.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

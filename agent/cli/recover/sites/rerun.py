@@ -11,8 +11,6 @@ In this file, `sites` has the clients of both sites and the arguments. `site` is
 first run: its `generation` is the one that began here from the copy. `sites.settling` has the writes.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import partial
 

@@ -12,8 +12,6 @@ A wrong tag on the copy could name another cluster's bucket as the old site. So 
 *marks*: the token and the cluster ID of the newest generation in the backups.
 """
 
-from __future__ import annotations
-
 from dataclasses import astuple, dataclass, replace
 from functools import cached_property, partial
 from itertools import islice

@@ -5,8 +5,6 @@ to write a last record into its bucket, for which its agents stop their members.
 word that it is gone for good. Until the note, the `Settlement`, exists, `status` here warns that it may still serve.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from agent.bucket.client import settlement_key

@@ -17,8 +17,6 @@ Several newcomers may choose at once, listings lag, and replies get lost. So saf
 If a fact that the choice needs is unknown, it is read again. It never leads to a new volume.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta

@@ -9,8 +9,6 @@ safe to format, and its history must. A wrong "new" destroys data, so any doubt 
 The boot script itself checks that nothing was written to the volume during this boot.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 

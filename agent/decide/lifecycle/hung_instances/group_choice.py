@@ -4,8 +4,6 @@ The agent cannot choose which instance the group terminates after the launch. Th
 instances in an instance refresh, for example, or because an instance with needed data is unhealthy too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

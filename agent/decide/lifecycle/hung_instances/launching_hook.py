@@ -1,7 +1,5 @@
 """The launching hook at which a replacement waits: when it is part of a deadlock, and the two ways to end that."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from agent.decide.lifecycle.signs_of_life import archive_in_use

@@ -1,7 +1,5 @@
 """The rule `let-group-replace`. The package's docstring says what it is for."""
 
-from __future__ import annotations
-
 from agent.decide.lifecycle.hung_instances.launching_hook import NoDecision
 from agent.decide.lifecycle.hung_instances.with_quorum import end_deadlock_with_quorum
 from agent.decide.lifecycle.hung_instances.without_quorum import end_deadlock_without_quorum

@@ -7,8 +7,6 @@ A member that wakes up is still listed as unhealthy. The group may take it only 
 agent runs and can delay that by a hook. Otherwise it may be the clients' last target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 

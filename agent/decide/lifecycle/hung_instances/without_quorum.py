@@ -39,8 +39,6 @@ accepted if its agent runs and can delay the termination by a terminating hook, 
 Such a member may hang again, so it does not count as something to recover from.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta

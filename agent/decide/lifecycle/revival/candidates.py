@@ -17,8 +17,6 @@ Nor is an instance chosen that has no member of the newest generation, or that a
 itself or by its kept volume.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Tells what has come of each revival in this outage."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum

@@ -4,8 +4,6 @@ An agent finishes its own claim before it makes the next. `agent.model.bucket.re
 at most once. The rule never waits or alerts, so a recovery and the hung grace go on beside it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -13,8 +13,6 @@ A spot notice sets a deadline. As it approaches, the agent stops waiting for one
 Even with 5 s left, a leader transfers leadership (0.3 s; an election takes 1 to 2 s) before it removes itself.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW

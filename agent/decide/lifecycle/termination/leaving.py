@@ -5,8 +5,6 @@ next voter waits until the count is restored; otherwise new writes could exist o
 hook delays its termination, because a voter that is terminated without being removed may take the quorum with it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decide.lifecycle.termination.deadlines import (

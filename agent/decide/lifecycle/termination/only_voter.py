@@ -4,8 +4,6 @@ That takes four steps in separate rounds: `leave_as_only_voter` stops etcd, `sav
 `fence_saved_disk` fences the disk, and once the data is in quarantine, the rule `leave` completes the hook.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

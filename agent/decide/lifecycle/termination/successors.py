@@ -1,7 +1,5 @@
 """Passes the leadership to another voter, and the vote to a standby learner, before this instance goes down."""
 
-from __future__ import annotations
-
 from agent.decide.lifecycle.termination.deadlines import awaits_fleet_read, deadline_is_near
 from agent.decide.lifecycle.termination.voter_counts import is_leaving
 from agent.decide.membership.learner_health import why_not_serving

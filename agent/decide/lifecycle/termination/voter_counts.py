@@ -1,7 +1,5 @@
 """Counts, by the last listing, the voters that must stay and those that go down before this one."""
 
-from __future__ import annotations
-
 from agent.decide.shared.voters import voters_wanted
 from agent.decide.situation import Situation
 from agent.model.aws.fleet import FleetDescription

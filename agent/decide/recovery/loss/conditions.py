@@ -1,7 +1,5 @@
 """Finds the blockers of the proof's conditions, as the package's docstring numbers them. `members` has (3)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 
 from agent.decide.recovery.exclusions import excluded_ids

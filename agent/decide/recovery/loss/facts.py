@@ -4,8 +4,6 @@ In a report, `sight` says whether its agent sees a leader, and `seat` whether th
 member. A `FiledReport` is a report with its age. It is *fresh* until it is `report_max_age` old, and then *stale*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Finds the blockers of the proof's condition (3): every known member is accounted for, or had left before."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

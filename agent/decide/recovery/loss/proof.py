@@ -1,7 +1,5 @@
 """Checks all conditions of the proof of loss, and builds the verdict."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from datetime import datetime
 from typing import Any

@@ -9,8 +9,6 @@ An instance can be absent from EC2's listing in several senses:
     missing      it is unlisted, and may still exist
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The result of an attempt to prove a loss."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

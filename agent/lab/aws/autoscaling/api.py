@@ -1,7 +1,5 @@
 """The calls of Auto Scaling's API that the lab answers differently from moto, or that moto lacks."""
 
-from __future__ import annotations
-
 import time
 from types import SimpleNamespace
 from typing import Any

@@ -4,8 +4,6 @@ An instance is registered when it comes into service, and deregistered when it l
 start only once it has drained. The caller holds the cloud's lock.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from agent.lab.aws.autoscaling.group import Group

@@ -1,7 +1,5 @@
 """A group, its instances, its activities and its refreshes, as moto stores them for the lab."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

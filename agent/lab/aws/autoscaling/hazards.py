@@ -4,8 +4,6 @@ Only a maintenance policy and a refresh's warm-up have an effect. The state is k
 it. Group settings become attributes of moto's groups, which moto then lists like its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import count

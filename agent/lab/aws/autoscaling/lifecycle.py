@@ -7,8 +7,6 @@ most one state, so that every state can be observed.
 The caller holds the cloud's lock. `now` is in monotonic seconds. No function here blocks.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ the old instances of the last one have left the group, and all others are in ser
 This module chooses; `lifecycle` launches and terminates, so the lifecycle hooks run as usual.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime

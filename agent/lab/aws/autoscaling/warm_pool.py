@@ -3,8 +3,6 @@
 A pool is created, resized and deleted through the AWS API. Instances do not return to it on scale-in.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from agent.lab.aws.autoscaling.group import Group, Member

@@ -10,8 +10,6 @@ AWS documents neither call for an instance that waits in a terminating hook. The
 nothing. The caller holds the cloud's lock. Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any

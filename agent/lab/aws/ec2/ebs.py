@@ -6,8 +6,6 @@ faults are switches of `agent.lab.refusals`. A volume's data is in `agent.lab.aw
 The caller holds the cloud's lock. Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 import copy
 import time
 from collections import deque

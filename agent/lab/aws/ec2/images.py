@@ -1,7 +1,5 @@
 """The lab's own images, and what Packer needs that moto lacks: a later description, and tags for a snapshot."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from moto.ec2.models.amis import Ami

@@ -1,7 +1,5 @@
 """Gives the first instances of a lab the IDs that its spec names. moto has only random ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from moto.ec2.models import instances

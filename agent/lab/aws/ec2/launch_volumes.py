@@ -3,8 +3,6 @@
 They are only records: a machine's data is in its folder. The caller holds the cloud's lock.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from agent.lab.spec import ACCOUNT, REGION

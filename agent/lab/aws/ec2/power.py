@@ -3,8 +3,6 @@
 No moto operation is called here. A state that differs from the one last written here starts a new transition.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any

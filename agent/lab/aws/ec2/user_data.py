@@ -1,7 +1,5 @@
 """Puts the agent's config.toml into an instance's user data, and extracts it in place of running cloud-init."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

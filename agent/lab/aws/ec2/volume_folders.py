@@ -4,8 +4,6 @@ Mounting renames a volume's folder to the machine's data root, and unmounting re
 directory, and the lab needs no root. The caller holds the cloud's lock.
 """
 
-from __future__ import annotations
-
 import logging
 import shutil
 from collections.abc import Callable

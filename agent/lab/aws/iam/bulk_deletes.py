@@ -1,7 +1,5 @@
 """DeleteObjects as S3 authorizes it: each key on its own. A denied key is an error within a successful response."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Mapping
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The condition keys come from AWS's "Actions, resources, and condition keys for Amazon EC2".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

@@ -13,8 +13,6 @@ The action names come from AWS's "Service Authorization Reference", not from the
 `aws:SecureTransport` is always true: loopback stands in for TLS.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

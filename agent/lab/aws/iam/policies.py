@@ -8,8 +8,6 @@ compared with AWS.
 An unsupported element raises NotImplementedError, because a test that skips a condition proves nothing.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence

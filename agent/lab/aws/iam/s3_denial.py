@@ -3,8 +3,6 @@
 It is an ordinary statement. So `aws s3api get-bucket-policy` shows it, and `delete-bucket-policy` also ends the denial.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

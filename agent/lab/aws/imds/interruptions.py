@@ -3,8 +3,6 @@
 The caller holds the cloud's lock. Times are monotonic seconds, except in the documents that IMDS serves.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta

@@ -3,8 +3,6 @@
 It is rebuilt for every request. Only the role's credentials are cached, until shortly before they expire.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta

@@ -4,8 +4,6 @@ As on a hardened instance, every read needs a token, and no token is issued thro
 cloud for each request. Only tokens and role credentials are cached.
 """
 
-from __future__ import annotations
-
 import http.server
 import secrets
 import selectors

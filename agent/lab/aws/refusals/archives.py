@@ -3,8 +3,6 @@
 moto itself refuses to serve an archived object that is not restored (`InvalidObjectState`).
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 A bucket that is created with the header `x-moto-account-id` belongs to that account, and is open to all others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 What moto already refuses needs no switch: MaxResults together with instance IDs, and an unknown instance ID.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -9,8 +9,6 @@
 It has no switch: these rules apply only to a bucket that was given the lock or versioning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache, wraps
 from typing import Any

@@ -3,8 +3,6 @@
 The targets of the lab's own balancer have the states that it has found, with or without the refusal.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Mapping

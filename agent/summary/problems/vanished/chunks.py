@@ -1,7 +1,5 @@
 """Tells a chunk that has vanished from one that retention may have expired."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import NamedTuple

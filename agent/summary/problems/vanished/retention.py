@@ -3,8 +3,6 @@
 A backup counts as lost only if no agent may have expired it. So every `policy` in this folder has that retention.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Finds the snapshots that have vanished between two listings."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 

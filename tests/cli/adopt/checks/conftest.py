@@ -1,7 +1,5 @@
 """Real static members, and the agents' client for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """What `adopt` makes of the network, TLS and authentication between the group and the old members."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

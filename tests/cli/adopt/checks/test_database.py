@@ -1,7 +1,5 @@
 """Whether `adopt` finds room for the old cluster's database."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cli.adopt.checks import database

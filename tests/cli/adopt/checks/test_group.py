@@ -1,7 +1,5 @@
 """What `adopt` makes of the group. Each case changes one thing in a group that is ready."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

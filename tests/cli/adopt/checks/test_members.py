@@ -1,7 +1,5 @@
 """What `adopt` makes of the given endpoints, the old cluster's member list and its health."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Where `adopt` looks for old members, and what it reads from real ones."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from pathlib import Path

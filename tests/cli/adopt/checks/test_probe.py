@@ -1,7 +1,5 @@
 """The probe of the old members' way to this instance: its findings, and its runs against real members."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import threading

@@ -1,7 +1,5 @@
 """How `adopt` compares the old members' settings with the group's."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

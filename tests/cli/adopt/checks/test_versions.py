@@ -1,7 +1,5 @@
 """Which versions of etcd `adopt` lets the group join."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cli.adopt.checks import versions

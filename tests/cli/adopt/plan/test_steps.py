@@ -1,7 +1,5 @@
 """The steps of `adopt` and `release`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """`recover` and locks: what the plan says, what a prompt and the flags choose, and when the kept keys are read."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Plans a recovery, and expects either a plan or a refusal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

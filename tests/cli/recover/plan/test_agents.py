@@ -1,7 +1,5 @@
 """`recover` replaces a living cluster only if the agents would follow, and they do under a CORRUPT alarm."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

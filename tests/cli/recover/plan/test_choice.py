@@ -1,7 +1,5 @@
 """The requests for a manual recovery that are refused before any plan is made."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What may change between the plan that the operator confirms and the one that is carried out."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The plan for a source in another site's copy, whose objects arrive late and in any order."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

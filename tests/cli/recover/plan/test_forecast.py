@@ -1,7 +1,5 @@
 """What `recover` says that the agents do, beside what their rule decides on the same facts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.cli.recover.plan.choice import why_a_source_is_needed

@@ -1,7 +1,5 @@
 """`recover` on a cluster whose documents name instances that AWS has forgotten."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cli.recover.plan.suggestions import how_to_end_the_wait

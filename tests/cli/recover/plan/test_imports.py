@@ -1,7 +1,5 @@
 """The plans for imported data: whose it is, what it lacks, and when members without an agent forbid the record."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

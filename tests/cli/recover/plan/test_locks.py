@@ -1,7 +1,5 @@
 """Which keys are locks, and when the present can be compared with a source."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

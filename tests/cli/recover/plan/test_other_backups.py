@@ -1,7 +1,5 @@
 """The plan for backups outside the live bucket: of that bucket only the numbers count."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Manual recovery and the log archive: plans for a point in time, gaps, and what the other plans say of the archive."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """When a failure to keep the locks refuses `recover --yes`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.cli.recover.plan.present_state import is_own_past, seems_to_serve

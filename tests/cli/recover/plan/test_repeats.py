@@ -1,7 +1,5 @@
 """What a repeated `recover --from-copy` says of the two sites."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Plans for a new generation: what they do, lose and risk, and when they are refused."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Whether the newest generation still serves, which an operator must know before replacing it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.cli.recover.plan.report import Liveness, liveness_of, silent, without_fresh_report

@@ -1,7 +1,5 @@
 """The checks of a backup before `recover` replaces anything."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

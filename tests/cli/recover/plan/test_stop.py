@@ -1,7 +1,5 @@
 """When the plan of `recover --from` stops a living cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """What the initial members lack for a source refuses a stop, and what is unknown does not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

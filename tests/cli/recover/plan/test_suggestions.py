@@ -1,7 +1,5 @@
 """What `recover` suggests: it works, and it says so if another way keeps more."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

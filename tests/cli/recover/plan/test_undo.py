@@ -1,7 +1,5 @@
 """The way back that a plan offers: only one that the facts support."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """What `recover` concludes on a machine that cannot ask the members: nothing from their silence."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

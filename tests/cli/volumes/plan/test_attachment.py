@@ -1,7 +1,5 @@
 """The next step of `volumes attach`, from values."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

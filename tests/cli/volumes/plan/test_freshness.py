@@ -1,7 +1,5 @@
 """A data volume is new only if every fact about its history says so."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

@@ -8,8 +8,6 @@
 - facts.json: what etcd 3.4 itself reported about both.
 """
 
-from __future__ import annotations
-
 import json
 import lzma
 import sys

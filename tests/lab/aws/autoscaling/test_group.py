@@ -1,7 +1,5 @@
 """What the emulated AWS adds to moto: instance states, hooks, replacement, spread over zones, activities."""
 
-from __future__ import annotations
-
 import base64
 import time
 import tomllib

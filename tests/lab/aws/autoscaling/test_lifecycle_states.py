@@ -1,7 +1,5 @@
 """Root volume replacement, warm pools and volumes in the emulated AWS."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Instance refreshes in the emulated AWS."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """The agent's client starts and reboots instances in the emulated AWS, under the printed policy."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 

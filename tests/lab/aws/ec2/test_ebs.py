@@ -1,7 +1,5 @@
 """EBS in the emulated AWS: its states, its refusals, its faults, and the data of its volumes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial

@@ -1,7 +1,5 @@
 """The lab authorizes each key of DeleteObjects on its own, as S3 does."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The lab's IAM evaluator and its reader of user data."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

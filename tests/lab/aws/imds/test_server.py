@@ -1,7 +1,5 @@
 """The emulated instance metadata service: tokens, contents and faults."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -3,8 +3,6 @@
 An encoded entry is the serial number of an `Entry`. So every check knows exactly which entry a chunk or a replay has.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence

@@ -8,8 +8,6 @@
 Users are not modelled: once authentication is on, it is on in every cluster that has data.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import TYPE_CHECKING
 

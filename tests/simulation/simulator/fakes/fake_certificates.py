@@ -1,7 +1,5 @@
 """The fake certificate authority, and the certificates on each disk. `Promises` checks mutual trust."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from datetime import timedelta
 

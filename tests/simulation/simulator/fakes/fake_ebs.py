@@ -5,8 +5,6 @@ effect, so other instances act in between, and the command may be killed at eith
 of the last `lag` seconds, and are not filtered by tag.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import random

@@ -1,7 +1,5 @@
 """The fake etcd client: status, maintenance, and membership changes under etcd's rules."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta

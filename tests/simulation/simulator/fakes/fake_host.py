@@ -1,7 +1,5 @@
 """The fake host (disk and etcd process) and the fake task runner."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Its methods take and return what botocore's do. A listing has one page. Times are whole seconds, as in S3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from email.utils import formatdate

@@ -3,8 +3,6 @@
 Every request can fail. Every write can be lost, arrive late, lose its reply, or crash the agent.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress

@@ -10,8 +10,6 @@
 `Sim(operators_files=True)` is the mode `files`, `Sim(certified=True)` the mode `ca`, and `Sim(tls=…)` any setting.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

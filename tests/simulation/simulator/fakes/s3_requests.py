@@ -6,8 +6,6 @@ Retry pauses are added up. They pass before the round's write to S3, or else bef
 nest on one stack, so if each pause passed at once, an agent would also wait for the pauses of all others.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ A command runs to its end, and the time that it needs passes. It is confirmed as
 the story. `command_promises` checks what it has done.
 """
 
-from __future__ import annotations
-
 import io
 import sys
 from argparse import Namespace

@@ -1,7 +1,5 @@
 """An operator who runs the real `recover --records`, for tests that need its errors or act before it is confirmed."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Callable, Collection
 

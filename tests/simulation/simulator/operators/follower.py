@@ -9,8 +9,6 @@ A wait need not heal the cluster in two cases, which are counted: its facts are 
 a machine or volume has a fault that neither EC2 nor an agent's port shows. It must then give way by the time named.
 """
 
-from __future__ import annotations
-
 import random
 import shlex
 from collections.abc import Callable, Collection

@@ -4,8 +4,6 @@ One turn is one step, so anything may happen between two steps. The examination 
 result: it passes if every member answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

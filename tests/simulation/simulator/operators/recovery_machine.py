@@ -1,7 +1,5 @@
 """The machine on which a simulated operator runs `recover`."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from contextlib import ExitStack
 from typing import Any

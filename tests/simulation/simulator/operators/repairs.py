@@ -1,7 +1,5 @@
 """What the operator of `following` can do to the world outside the product, and what it knows of that world."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

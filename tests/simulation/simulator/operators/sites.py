@@ -5,8 +5,6 @@ to S3 or etcd. A database is a real file with one key, whose value is the digest
 It also has the alarms, and a cluster inherits those of the file that was uploaded.
 """
 
-from __future__ import annotations
-
 import io
 import re
 import tempfile

@@ -4,8 +4,6 @@
 2. After a recovery, each lost write was acknowledged between the times that the advice names.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING

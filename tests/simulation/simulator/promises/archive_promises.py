@@ -10,8 +10,6 @@
 5. Without faults, the archive catches up in bounded time, one agent ships, and an idle cluster costs no request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

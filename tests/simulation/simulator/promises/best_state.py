@@ -10,8 +10,6 @@ These do not count:
 - a series from before a rollback, because no agent can tell which part of it was undone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

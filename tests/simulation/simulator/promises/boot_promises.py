@@ -9,8 +9,6 @@
 if it has lasted for `SETTLED`.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 

@@ -7,8 +7,6 @@ A false claim is allowed only if it is true once the faults in `unseen` are undo
 Each use of an allowance is noted.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager, suppress

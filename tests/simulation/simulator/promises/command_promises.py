@@ -16,8 +16,6 @@ A colleague's `hold on` or `hold off` excuses nothing. If they cannot read the h
 as `Sim.hold` and `Sim.release` do. A stopped cluster may then take writes, but the command must not exit with 0.
 """
 
-from __future__ import annotations
-
 from argparse import Namespace
 from dataclasses import dataclass
 from datetime import datetime, timedelta

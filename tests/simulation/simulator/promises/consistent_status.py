@@ -4,8 +4,6 @@ That is each summary that an operator looks at, and one after each round that sh
 It reads the summary's values and the colours of its rows, and calls none of the code that words the verdict.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

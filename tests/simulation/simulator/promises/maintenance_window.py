@@ -3,8 +3,6 @@
 This shares no code with the agent's window. The clock that counts is the deciding agent's, at the start of its round.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING

@@ -24,8 +24,6 @@
 13. An agent boots an instance at most once in an outage, and never against an operator or a quorum (`boot_promises`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING

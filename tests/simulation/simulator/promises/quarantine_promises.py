@@ -6,8 +6,6 @@
 - The copy is not of a member that has left because it differed.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from tests.simulation.simulator.logs import DataDir, history

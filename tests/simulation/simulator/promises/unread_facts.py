@@ -3,8 +3,6 @@
 A wait for an unknown fact is right while a read fails, and for a few rounds until the next read is due.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agent.decide.recovery.outage import with_last_known_facts

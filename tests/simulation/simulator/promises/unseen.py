@@ -1,7 +1,5 @@
 """The faults that `status` need not know yet. They are the allowances of `claims`, each with the time that it lasts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The promise that no action of an agent ends a working quorum that would have lasted without it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import contextmanager
 

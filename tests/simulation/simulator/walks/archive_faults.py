@@ -1,7 +1,5 @@
 """The part of a walk that concerns the log archive."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from agent.model.bucket.log_archive import AtRevision, AtTime, Point

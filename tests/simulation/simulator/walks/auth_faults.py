@@ -1,7 +1,5 @@
 """The part of a walk with etcd's authentication."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from tests.simulation.simulator.machines import Machine

@@ -1,7 +1,5 @@
 """The part of a walk in which most instances are stopped or hang, and the agents start or reboot them."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.model.aws.fleet import InstanceState

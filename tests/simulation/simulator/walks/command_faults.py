@@ -4,8 +4,6 @@ A command runs on any instance, or on the operator's machine. Some meet failing 
 reads what it prints, and does what that says after a while. `command_promises` checks each command.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import timedelta

@@ -5,8 +5,6 @@ quorum: a recovery from wrong data breaks promises that the design does not make
 seed keeps the first walk that it has without it.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The end of a walk: the passing faults are over, and an operator follows `status` to end the lasting ones."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.model.bucket.handover import Phase

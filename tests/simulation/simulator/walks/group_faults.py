@@ -1,7 +1,5 @@
 """The parts of a walk that concern the group's lifecycle hooks and its maintenance policy."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.model.ids import InstanceId

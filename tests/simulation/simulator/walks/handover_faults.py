@@ -3,8 +3,6 @@
 Unless the walk is fatal, a quorum of the disks survives, and the handover must end with every write.
 """
 
-from __future__ import annotations
-
 from agent.model.bucket.handover import Phase
 from tests.simulation.scenes import handovers
 from tests.simulation.scenes.handovers import BACK, ENDS, FINISH, check_outcome, ready_for

@@ -4,8 +4,6 @@ Each command first runs in a copy of the world, which shows its requests. The mi
 always takes place. An operator then does what the command has advised, or leaves the cluster to `status`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import count

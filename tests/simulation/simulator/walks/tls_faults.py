@@ -1,7 +1,5 @@
 """The parts of a walk that concern TLS."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from agent.model.host.certificates import Authorities

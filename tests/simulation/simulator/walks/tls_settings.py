@@ -1,7 +1,5 @@
 """Draws the TLS settings of a walk, and the agents' login. The agent's table of refused pairs limits both."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Collection
 from itertools import takewhile

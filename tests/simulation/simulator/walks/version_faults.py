@@ -1,7 +1,5 @@
 """The part of a walk with two minor versions of etcd: a rolling upgrade has begun, and goes on at random."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from tests.simulation.simulator.walks.walk import Walk

@@ -1,7 +1,5 @@
 """The part of a walk with kept volumes. Any instance may be terminated at any time, and that alone loses no write."""
 
-from __future__ import annotations
-
 from agent.model.ids import InstanceId, VolumeId
 from tests.simulation.simulator.agents import Agent
 from tests.simulation.simulator.kept import KeptSim

@@ -8,8 +8,6 @@
 - When the walk ends, the faults of requests end. An operator who follows `status` must then make the cluster whole.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 It adds no steps, and has random numbers of its own. So a seed keeps the fleet and the faults that it has without it.
 """
 
-from __future__ import annotations
-
 import random
 from datetime import timedelta
 from functools import partial

@@ -14,8 +14,6 @@ A member has had an agent if it is in the fleet, or if a report or a ledger name
     neither holds                                    unknown, until it answers or is excluded
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from urllib.parse import urlsplit
 

@@ -16,8 +16,6 @@ otherwise `plan_from_disks`. Each refuses while anything may have better data, a
 - `operator` has the keys "by" and "why", for the documents. `exclude` has the names from `--exclude`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 

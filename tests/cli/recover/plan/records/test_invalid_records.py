@@ -1,7 +1,5 @@
 """What `recover` writes when the newest record is invalid."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

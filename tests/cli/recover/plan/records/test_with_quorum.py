@@ -1,7 +1,5 @@
 """What `recover --records` writes when the bucket lacks the generation of a quorum that answers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

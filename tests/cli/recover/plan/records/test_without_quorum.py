@@ -1,7 +1,5 @@
 """What `recover` writes when the bucket has lost its records and no quorum answers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 
