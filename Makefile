@@ -276,7 +276,7 @@ bench: setup ## how fast it forms, replaces and recovers, and what it costs (hou
 .PHONY: mutants
 mutants: setup ## the agent made wrong on purpose, one rule at a time: each time a check must break (JOBS=2)
 	@$(MAKE) etcd
-	@$(BIN)/python -m compileall -q agent tests # once, and not in every trial
+	@$(BIN)/python -m compileall -q agent lab tests # once, and not in every trial
 	@$(BIN)/python -m tools.mutants --jobs $(JOBS) $(PART)
 
 CHECKOV := .cache/checkov

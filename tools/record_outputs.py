@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from agent.lab import old_cluster
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab import old_cluster
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.kit.etcd import versions
 from tests.kit.lab import recovery
 from tests.kit.lab.handover import OLD_TIMING, Scene

@@ -74,7 +74,7 @@ TASKS = {
         ("config", "check or show the settings, or print an example file", "agent.cli.config"),
         ("doctor", "check this machine for problems that would affect the agent", "agent.cli.doctor.command"),
         ("completion", "print a completion script for bash or zsh", "agent.cli.completion"),
-        ("lab", "run a whole cluster on this computer, on an emulated AWS", "agent.lab.commands.main"),
+        ("lab", "run a whole cluster on this computer, on an emulated AWS", "agent.cli.lab"),
     ),
 }
 """The name, one-line help and module of each operator's command, under the heading of its group in `--help`."""
@@ -246,9 +246,6 @@ def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
     for name, text, module in COMMANDS:
         if name not in chosen:
             commands.add_parser(name)
-        elif name == "lab":  # the lab creates its own parser
-            lab = _import(module)
-            lab.add_parser(commands).set_defaults(command=lab.main)
         else:
             _import(module).add_arguments(commands.add_parser(name, help=text))
 

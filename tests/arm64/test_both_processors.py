@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LAUNCH_HOOK_S, TERMINATE_HOOK_S, LabSpec
+from lab.client import Instance, Lab
+from lab.spec import LAUNCH_HOOK_S, TERMINATE_HOOK_S, LabSpec
 from tests.arm64.emulation import Programs, processors_of_libraries
 from tests.kit.etcd import versions
 from tests.kit.lab import group, recovery

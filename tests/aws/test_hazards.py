@@ -12,7 +12,6 @@ import pytest
 
 from agent.aws.hazards import NOT_PERMITTED, look
 from agent.aws.session import Aws
-from agent.lab.aws.answers import error_body
 from agent.model.aws.fleet import Group
 from agent.model.aws.hazards import (
     AwsSettings,
@@ -26,6 +25,7 @@ from agent.model.aws.hazards import (
 )
 from agent.model.faults import Unavailable
 from agent.model.known import Unknown, UnknownReason
+from lab.aws.answers import error_body
 from tests.kit.aws.moto_server import PATIENT, REGION, Gateway, answer_of
 
 Error = tuple[int, str]

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.etcd.members import connection
+from lab.etcd.members import connection
 from tools.chaos import network, runner
 from tools.chaos.case import Case
 from tools.chaos.cases import CASES

@@ -12,7 +12,7 @@ from http.client import HTTPSConnection
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-from agent.lab.etcd.members import ClientTls
+from lab.etcd.members import ClientTls
 from tests.kit.tls_material import Authority, Pair
 from tools.chaos import combined, relay, report
 from tools.chaos.case import Next

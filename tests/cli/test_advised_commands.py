@@ -36,8 +36,7 @@ SPELLED_OUT = {
 
 def sources() -> Iterator[tuple[str, ast.Module]]:
     for path in sorted((ROOT / "agent").rglob("*.py")):
-        if not path.is_relative_to(ROOT / "agent/lab"):
-            yield str(path.relative_to(ROOT / "agent")), ast.parse(path.read_text())
+        yield str(path.relative_to(ROOT / "agent")), ast.parse(path.read_text())
 
 
 def spells_out_a_command(module: ast.Module) -> bool:

@@ -11,9 +11,9 @@ from agent.aws.permissions import Holder, Scope, permissions_of, policy, stateme
 from agent.aws.session import DIAGNOSTICS, OPERATORS
 from agent.cli.iam_policy import INLINE_POLICY_CHARACTERS, MANAGED_POLICY_CHARACTERS
 from agent.cli.main import main
-from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.aws.ebs import Owner
 from agent.model.bucket.recorded_changes import COMMAND, BatchName
+from lab.aws.iam.policies import Request, allowed
 from tests.cli import operators_machine
 from tests.kit.aws import iam_reference
 from tests.kit.aws.moto_server import REGION

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from agent.aws.permissions import Scope, policy
-from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.aws.ebs import CLUSTER_TAG, RETIRED_TAG, Owner
+from lab.aws.iam.policies import Request, allowed
 from tools import render_policy
 
 OWNER, OTHER = Owner("prod", "acme/etcd"), Owner("prod", "acme")

@@ -15,7 +15,8 @@ import pytest
 
 from agent.cli.main import COMMANDS, main, parser_for
 from agent.cli.shared.suggestions import OTHER_WORDS
-from agent.lab.prerequisites import LIBRARIES
+from lab.prerequisites import LIBRARIES
+from tests.kit.checkout import ROOT
 from tools.render_docs.commands import all_commands
 
 
@@ -288,14 +289,14 @@ def loaded_by(code: str) -> tuple[set[str], str]:
 
 def test_the_agent_starts_without_the_modules_of_other_commands() -> None:
     """Each of these adds at least a tenth to the CPU time of a start."""
-    needless = {"agent.lab", "agent.cli.doctor", "agent.cli.recover", "cryptography", "grpc", "google.protobuf"}
+    needless = {"lab", "agent.cli.doctor", "agent.cli.recover", "cryptography", "grpc", "google.protobuf"}
     loaded, _ = loaded_by("import agent.daemon.run; main(['run', '--help'])")
     assert "agent.loop.rounds" in loaded
     assert not loaded & needless
 
 
 def test_completion_needs_no_library_of_the_lab() -> None:
-    """The packages lack those, and the completion script still lists the lab's options."""
+    """A wheel without the extra lacks those, and the completion script still lists the lab's options."""
     loaded, output = loaded_by("main(['completion', 'bash'])")
     assert "--state-dir" in output
     assert not loaded & set(LIBRARIES)
@@ -352,3 +353,12 @@ def test_new_volume_refuses_an_invalid_id_or_time(words: list[str], typed: Typed
     done = typed("new-volume", *words)
     assert (done.code, done.out) == (2, "")
     assert f"{words[-1]!r} is not a " in done.err
+
+
+@pytest.mark.parametrize("words", [[], ["demo"], ["--help"], ["up", "--instances", "5"]], ids=" ".join)
+def test_an_installation_without_the_lab_says_where_to_get_it(words, tmp_path) -> None:
+    (tmp_path / "agent").symlink_to(ROOT / "agent")
+    command = [sys.executable, "-S", "-m", "agent.cli", "lab", *words]  # -S leaves the checkout off the path
+    done = subprocess.run(command, cwd=tmp_path, env={}, capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert "run `make lab` in a checkout" in done.stderr

@@ -41,8 +41,8 @@ def test_the_list_ends_with_the_command_that_prints_the_first_page(capsys: Captu
 
 
 def agents_strings() -> list[str]:
-    """Return the string constants of the agent without the lab, docstrings included: some are help texts."""
-    modules = (path for path in (ROOT / "agent").rglob("*.py") if "lab" not in path.relative_to(ROOT).parts)
+    """Return the string constants of the agent, docstrings included: some are help texts."""
+    modules = (ROOT / "agent").rglob("*.py")
     nodes = (node for path in modules for node in ast.walk(ast.parse(path.read_text())))
     return [node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)]
 

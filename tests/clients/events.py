@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
-from agent.lab.client import Instance
+from lab.client import Instance
 from tests.clients.lab_site import DRAIN_S, SET_UP, WITHIN_S
 from tests.clients.scene import Scene
 from tests.kit.etcd.versions import LINES, default_line, pinned

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import yaml
 
-from agent.lab.client import Lab
-from agent.lab.spec import ZONE_ID, LabSpec, Pace
+from lab.client import Lab
+from lab.spec import ZONE_ID, LabSpec, Pace
 from tests.kit.etcd.versions import of_line
 from tests.kit.lab.etcd_upgrade import images
 from tests.kit.lab.harness import running_lab, summary_of, wait_until

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.kit.etcd import versions
 from tests.kit.lab.recovery import PACE, QUICK
 

@@ -15,8 +15,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import running_lab, wait_until
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import tomli_w
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import IMDS_PORT, REGION
+from lab.client import Instance, Lab
+from lab.spec import IMDS_PORT, REGION
 from tests.delivery.booted import Booted
 from tests.delivery.units import AGENT, ETCD
 from tests.kit.manual.pages import Block

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.delivery.account import strict_account
 from tests.kit.etcd import versions
 from tests.kit.lab.observation import checked_lab

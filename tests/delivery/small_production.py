@@ -4,8 +4,8 @@ import re
 import subprocess
 from dataclasses import dataclass
 
-from agent.lab.client import Lab
-from agent.lab.spec import ACCOUNT
+from lab.client import Lab
+from lab.spec import ACCOUNT
 from tests.delivery.user import User
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.checkout import ROOT
 
 OWN_ADDRESS = "203.0.113.7"

@@ -19,8 +19,8 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.client import Lab
-from agent.lab.spec import ACCOUNT, REGION, LabSpec
+from lab.client import Lab
+from lab.spec import ACCOUNT, REGION, LabSpec
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.aws_delays import Delay
 from tests.kit.checkout import ROOT

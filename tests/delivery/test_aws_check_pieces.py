@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.lab.etcd.ledger import Write
 from agent.model.aws.ebs import CLUSTER_TAG
+from lab.etcd.ledger import Write
 from tests.kit.aws.moto_server import client
 from tests.kit.aws_delays import Delay
 from tests.kit.checkout import ROOT

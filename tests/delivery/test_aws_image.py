@@ -5,9 +5,9 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from agent.lab.aws.foundation import IMAGE
-from agent.lab.client import Lab
 from deploy.image_command import BUILD_TAG
+from lab.aws.foundation import IMAGE
+from lab.client import Lab
 from tests.delivery.debs import VERSION, empty_deb
 from tests.delivery.user import MARKS, User
 from tests.kit.etcd.versions import PRODUCTION_LINE, pinned

@@ -5,11 +5,11 @@ import shutil
 
 import pytest
 
-from agent.lab.aws.foundation import IMAGE, client
-from agent.lab.client import Lab
-from agent.lab.spec import ACCOUNT, REGION
 from deploy.trial_removal import PROTECTION
 from deploy.trial_search import TAG
+from lab.aws.foundation import IMAGE, client
+from lab.client import Lab
+from lab.spec import ACCOUNT, REGION
 from tests.delivery.debs import empty_deb
 from tests.delivery.user import MARKS, User, check_out, delete_every_vpc
 from tests.kit.manual.pages import Blocks, runs

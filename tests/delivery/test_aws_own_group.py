@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.aws.permissions import HOLDERS_ACCOUNT
-from agent.lab.spec import ACCOUNT
+from lab.spec import ACCOUNT
 from tests.delivery.own_group import AWS_STEPS, Reader, not_ok, reader_in
 from tests.kit import prometheus
 from tests.kit.lab import group, production, recovery

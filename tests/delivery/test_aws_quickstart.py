@@ -5,9 +5,9 @@ import re
 
 import pytest
 
-from agent.lab.aws.foundation import IMAGE
-from agent.lab.client import Lab
 from deploy.trial_search import TAG
+from lab.aws.foundation import IMAGE
+from lab.client import Lab
 from tests.delivery.account import assert_nothing_left
 from tests.delivery.debs import empty_deb
 from tests.delivery.user import MARKS, User, delete_every_vpc

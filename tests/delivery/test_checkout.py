@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import clean_up
+from lab.client import clean_up
 from tests.delivery.releases import Releases
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.aws.foundation import client
-from agent.lab.client import Lab
-from agent.lab.spec import ACCOUNT, IMDS_PORT, REGION
+from lab.aws.foundation import client
+from lab.client import Lab
+from lab.spec import ACCOUNT, IMDS_PORT, REGION
 from packer.etcd import build
 from tests.delivery.booted import Booted, booted, copied, group_of_one
 from tests.delivery.lab_instance import IN_A_CONTAINER, TO_THE_LAB, configure, identity_on, serves

@@ -17,8 +17,8 @@ import pytest
 import tomli_w
 
 from agent.host.etcd_binary import EtcdBinary
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import ACCOUNT, IMDS_PORT, REGION, LabSpec
+from lab.client import Instance, Lab
+from lab.spec import ACCOUNT, IMDS_PORT, REGION, LabSpec
 from tests.delivery.booted import Booted, booted, layered
 from tests.delivery.lab_instance import TO_THE_LAB, identity_on, serves, way_to
 from tests.delivery.marks import ON_THE_IMAGE

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import tomli_w
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.delivery.booted import Booted, booted, group_of_one, layered
 from tests.delivery.lab_instance import configure, pid, serves
 from tests.delivery.marks import ON_THE_IMAGE

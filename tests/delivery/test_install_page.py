@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.delivery.booted import Booted, booted, copied
 from tests.delivery.lab_instance import identity_on, serves, way_to
 from tests.delivery.loop_volume import Volume

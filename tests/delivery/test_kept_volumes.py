@@ -19,9 +19,9 @@ from typing import Any
 import pytest
 import tomli_w
 
-from agent.lab.aws.foundation import grant
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import ACCOUNT, IMDS_PORT, REGION, LabSpec
+from lab.aws.foundation import grant
+from lab.client import Instance, Lab
+from lab.spec import ACCOUNT, IMDS_PORT, REGION, LabSpec
 from packer.image.data_volume import LABEL
 from tests.delivery.booted import Booted, booted, layered
 from tests.delivery.lab_instance import IN_A_CONTAINER, TO_THE_LAB, identity_on, serves

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
 from agent.model.etcd.known_bugs import bugs_of
+from lab.client import Instance, Lab
 from tests.delivery.booted import Booted, booted, copied, group_of_one, install
 from tests.delivery.lab_instance import configure, pid, serves, type_on, way_to
 from tests.delivery.marks import ON_THE_TREE

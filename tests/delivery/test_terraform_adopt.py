@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import old_cluster
+from lab import old_cluster
 from tests.delivery.account import strict_account
 from tests.kit.etcd import versions
 from tests.kit.lab.handover import Scene

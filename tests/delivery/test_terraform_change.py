@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.spec import LabSpec
+from lab.spec import LabSpec
 from tests.delivery import small_production
 from tests.delivery.account import strict_account
 from tests.delivery.debs import empty_deb

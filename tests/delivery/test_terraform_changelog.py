@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
-from agent.lab.client import Lab
-from agent.lab.spec import REGION
+from lab.client import Lab
+from lab.spec import REGION
 from tests.delivery.debs import VERSION, empty_deb
 from tests.delivery.small_production import IN_ITS_FOLDER, WITHIN_S, make_a_clone_of_the_release, public_subnet
 from tests.delivery.user import MARKS, User

@@ -12,7 +12,7 @@ from string import Template
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.delivery.account import strict_account
 from tests.kit.lab import kept_volumes as keeping
 from tests.kit.lab.harness import running_lab, wait_until

@@ -15,12 +15,12 @@ import pytest
 from botocore.exceptions import ClientError
 
 from agent.aws.bucket_lifecycle import harmful_rules
-from agent.lab.aws.iam.policies import Request, Statement, allowed, denied
-from agent.lab.client import Lab
-from agent.lab.spec import ACCOUNT, OPERATOR_KEY, REGION, LabSpec
 from agent.model.aws.bucket_rules import BucketRules
 from agent.model.aws.location import Location
 from agent.model.bucket.sites import COPY_TAG, Origin, is_cluster_url
+from lab.aws.iam.policies import Request, Statement, allowed, denied
+from lab.client import Lab
+from lab.spec import ACCOUNT, OPERATOR_KEY, REGION, LabSpec
 from tests.delivery.account import strict_account
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import running_lab, wait_until

@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.aws.ec2.user_data import settings_in
-from agent.lab.client import Lab
-from agent.lab.spec import REGION, LabSpec
+from lab.aws.ec2.user_data import settings_in
+from lab.client import Lab
+from lab.spec import REGION, LabSpec
 from tests.delivery.account import strict_account
 from tests.kit.lab.harness import running_lab, wait_until, wait_whole
 from tests.kit.lab.instance_role import denials

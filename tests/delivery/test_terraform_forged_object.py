@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.spec import ACCOUNT, REGION
+from lab.spec import ACCOUNT, REGION
 from tests.delivery.account import strict_account
 from tests.kit.lab.harness import running_lab
 from tests.kit.manual.pages import Blocks, aws_cli, runs

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.delivery.account import strict_account
 from tests.kit.aws.iam_reference import mismatches, policies_in
 from tests.kit.lab.harness import running_lab

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.spec import REGION
+from lab.client import Lab
+from lab.spec import REGION
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.lab import kept_volumes as keeping
 from tests.kit.lab.harness import running_lab, wait_until, wait_whole

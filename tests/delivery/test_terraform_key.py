@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.aws.iam.policies import Request, denied
-from agent.lab.client import Lab
-from agent.lab.spec import ACCOUNT, REGION
 from agent.settings import loading
+from lab.aws.iam.policies import Request, denied
+from lab.client import Lab
+from lab.spec import ACCOUNT, REGION
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.lab.harness import running_lab
 from tests.kit.lab.instance_role import denials

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.spec import REGION
+from lab.spec import REGION
 from tests.delivery.account import strict_account
 from tests.kit.lab.harness import running_lab
 from tests.kit.manual.pages import Block, Blocks, aws_cli, runs

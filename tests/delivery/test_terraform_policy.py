@@ -10,13 +10,13 @@ import pytest
 
 from agent.aws.bucket_lifecycle import harmful_rules
 from agent.aws.permissions import policy
-from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.aws.alarm import ALARM_ON, ALARM_TAG, DIMENSION, METRIC, NAMESPACE
 from agent.model.aws.fleet import MODULES_TAG
 from agent.settings import loading
 from agent.settings.schema import AwsOptions, Settings
 from agent.telemetry.runbook import served_page
 from agent.wiring.iam_scope import iam_scope
+from lab.aws.iam.policies import Request, allowed
 from tools.render_policy import (
     AUTHORITY,
     MODULE,

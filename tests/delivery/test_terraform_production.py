@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from agent.lab.aws.ec2.user_data import settings_in
+from lab.aws.ec2.user_data import settings_in
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.delivery.small_production import IN_ITS_FOLDER
 from tests.delivery.stand_ins import BASE_IMAGES

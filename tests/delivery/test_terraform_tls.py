@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from agent.lab.client import Lab
-from agent.lab.spec import REGION
+from lab.client import Lab
+from lab.spec import REGION
 from tests.delivery.account import strict_account
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import running_lab, wait_until

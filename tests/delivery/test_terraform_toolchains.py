@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.aws.autoscaling.lifecycle import NO_CAPACITY
-from agent.lab.spec import REGION
+from lab.aws.autoscaling.lifecycle import NO_CAPACITY
+from lab.spec import REGION
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.lab.harness import running_lab, wait_whole
 from tests.kit.manual.pages import tokens

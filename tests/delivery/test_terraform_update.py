@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.delivery import small_production
 from tests.delivery.debs import VERSION, empty_deb
 from tests.delivery.small_production import IN_ITS_FOLDER, SMALL, ApplyAChange, public_subnet, running_image

@@ -17,8 +17,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import running_lab
 from tests.kit.releases import LAST_RELEASE

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.aws.foundation import IMAGE
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab.aws.foundation import IMAGE
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.delivery import mac_tools
 from tests.delivery.account import strict_account
 from tests.delivery.releases import as_if_built

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import old_cluster
-from agent.lab.aws.foundation import IMAGE
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
+from lab import old_cluster
+from lab.aws.foundation import IMAGE
+from lab.client import Instance, Lab
+from lab.etcd import members
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions as etcd_versions
 from tests.kit.etcd.orderly_client import OrderlyClient

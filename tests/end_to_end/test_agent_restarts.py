@@ -9,8 +9,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabError, Pace
+from lab.client import Instance, Lab
+from lab.spec import LabError, Pace
 from tests.kit.lab.evidence import actions, etcd_pids, events, log_size
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import agent_status, member_list, stays, wait_until, wait_whole

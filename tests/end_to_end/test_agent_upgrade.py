@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance
-from agent.lab.etcd import members
+from lab.client import Instance
+from lab.etcd import members
 from tests.kit.lab import group, harness
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout

@@ -13,9 +13,9 @@ from itertools import count
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
 from agent.model.aws.alarm import DIMENSION, METRIC, NAMESPACE
+from lab.client import Lab
+from lab.etcd import members
 from tests.kit.lab.group import refresh, wait_gone
 from tests.kit.lab.harness import stays, stop_agent, wait_until
 from tests.kit.lab.instance_role import RolePolicy

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import Document, events
 from tests.kit.lab.fixtures import MakeLab

@@ -15,10 +15,10 @@ import msgspec
 import pytest
 from playwright.sync_api import Browser, Page
 
-from agent.lab.client import Instance, Lab
 from agent.model.commands import Options
 from agent.summary.display.briefing import briefings
 from agent.summary.values import Summary
+from lab.client import Instance, Lab
 from tests.kit.lab import commands, recovery
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import HTTP_PORT, all_ready, fetch, metrics, stop_agent, summary_of, wait_until, wait_whole

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.etcd import members
+from lab.etcd import members
 from tests.kit.etcd.calls import PASSWORD
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab import recovery

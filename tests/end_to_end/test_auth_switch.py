@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
+from lab.client import Instance, Lab
+from lab.etcd import members
 from tests.kit.lab.auth_switch import SETTINGS, auth, switch_on, wait_settled, with_password
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, stop_agent, wait_until

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, ready, restart_agents, wait_until
 from tests.kit.lab.instance_role import KMS_KEY, denials
@@ -14,7 +14,7 @@ from tests.kit.lab.recovery import PACE, UNDER_LOAD, document, keys, on_machine
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 SETTINGS = {**UNDER_LOAD, "tls": {"mode": "ca", "life": "60s", "kms_key_id": ""}}
-PATH = "/etcd-asg-agent/lab"
+PATH = "/etcd-asg-lab"
 
 
 def published_key(lab: Lab) -> str | None:

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.kit.lab import harness, observation
 from tests.kit.lab.evidence import events
 from tests.kit.load import Writer

@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
-from agent.lab.binaries import beside
-from agent.lab.spec import ZONE_ID
+from lab.binaries import beside
+from lab.spec import ZONE_ID
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import terminate_in_group, wait_gone
 from tests.kit.lab.harness import wait_until, wait_whole

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from agent.aws.launches import IMAGE_TAG
-from agent.lab.aws.foundation import IMAGE
+from lab.aws.foundation import IMAGE
 from tests.kit.lab.evidence import events
 from tests.kit.lab.harness import fetch, restart_agents, summary_of, wait_until
 from tests.kit.lab.instance_role import RolePolicy

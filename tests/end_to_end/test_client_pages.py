@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.spec import ZONE_ID
+from lab.spec import ZONE_ID
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.production import QUICKER, MakeProduction, merged

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Lab
 from agent.model.bucket.client_record import ClientPlace, ClientRecord
+from lab.client import Lab
 from tests.kit.lab import recovery
 from tests.kit.lab.harness import metrics, wait_until
 from tests.kit.lab.named_clusters import succeeded

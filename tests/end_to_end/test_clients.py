@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab.evidence import actions, log_size
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import a_target_group, terminate_in_group, wait_gone

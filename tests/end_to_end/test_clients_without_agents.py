@@ -11,10 +11,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from agent.lab.binaries import beside
-from agent.lab.client import Instance, Lab
-from agent.lab.machines.machine import HTTP_PORT
-from agent.lab.spec import ZONE_ID
+from lab.binaries import beside
+from lab.client import Instance, Lab
+from lab.machines.machine import HTTP_PORT
+from lab.spec import ZONE_ID
 from tests.kit.lab import harness
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.recovery import PACE, QUICK, wait_recorded

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabSpec
+from lab.client import Instance, Lab
+from lab.spec import LabSpec
 from tests.kit.lab import commands
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab

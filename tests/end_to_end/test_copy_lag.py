@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from agent.lab.spec import LabSpec
+from lab.spec import LabSpec
 from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.instance_role import denials
 from tests.kit.lab.recovery import PACE, QUICK, on_machine, wait_snapshot

@@ -6,8 +6,8 @@ import shlex
 
 import pytest
 
-from agent.lab.spec import LabSpec
 from agent.model.units import timestamp
+from lab.spec import LabSpec
 from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.log_archive import SETTINGS, write_and_archive
 from tests.kit.lab.recovery import PACE, keys, root, take_snapshot

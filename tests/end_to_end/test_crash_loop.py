@@ -6,8 +6,8 @@ import socket
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
+from lab.client import Instance, Lab
+from lab.etcd import members
 from tests.kit.lab.damage import crash_with, rejoins, spoil, spoil_log
 from tests.kit.lab.evidence import etcd_pids, quarantined
 from tests.kit.lab.fixtures import MakeLab

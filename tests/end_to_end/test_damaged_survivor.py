@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from agent.etcd.files import bolt
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.etcd import files, versions
 from tests.kit.lab import harness, recovery
 from tests.kit.lab.fixtures import MakeLab

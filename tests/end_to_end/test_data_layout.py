@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import wait_gone, wait_in_service
 from tests.kit.lab.harness import a_follower, fetch, metrics, wait_until, wait_whole

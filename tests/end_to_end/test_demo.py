@@ -18,11 +18,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.addresses import Block, claim_block
-from agent.lab.client import Lab, clean_up
-from agent.lab.machines import processes
-from agent.lab.machines.network import table_name
-from agent.lab.spec import LabError
+from lab.addresses import Block, claim_block
+from lab.client import Lab, clean_up
+from lab.machines import processes
+from lab.machines.network import table_name
+from lab.spec import LabError
 from tests.delivery.releases import fake_etcd
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import wait_until

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
 from agent.model.hold import HOLD_TAG
+from lab.client import Instance, Lab
+from lab.etcd import members
 from tests.kit.etcd.differing import database_at, skip_writes_since
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids, quarantined

@@ -17,11 +17,11 @@ from botocore import xform_name
 
 from agent.aws.permissions import PERMISSIONS, Feature
 from agent.cli.doctor.permissions import ATTEMPTS
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabSpec
 from agent.model.aws.hazards import Hazard
 from agent.model.etcd.known_bugs import bugs_of
 from agent.system.root_volume import is_on_root_volume
+from lab.client import Instance, Lab
+from lab.spec import LabSpec
 from tests.kit.checkout import ROOT
 from tests.kit.etcd.versions import default
 from tests.kit.lab import commands

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
+from lab.client import Instance, Lab
+from lab.etcd import members
 from tests.kit.etcd.calls import PASSWORD
 from tests.kit.etcd.versions import of_line, pinned
 from tests.kit.lab import etcd_upgrade, group

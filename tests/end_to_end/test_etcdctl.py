@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from agent.lab.spec import LabSpec
+from lab.spec import LabSpec
 from tests.kit.lab import production, recovery
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.named_clusters import succeeded

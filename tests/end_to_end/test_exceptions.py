@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 import agent
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.kit.lab.evidence import events
 from tests.kit.lab.harness import metrics, ready, running_lab, wait_until
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Lab
 from agent.tls.signing import AUTHORITY_LIFE, new_authority
+from lab.client import Lab
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.production import CLUSTER, Production, after_step_5, production_account
 from tests.kit.lab.recovery import generations, root

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab import recovery
 from tests.kit.lab.archive_faults import DEFAULT_POLLING, lose_all_disks, wait_first_write, wait_record
 from tests.kit.lab.fixtures import MakeLab

@@ -12,11 +12,11 @@ from botocore.exceptions import ClientError
 
 from agent.bucket import chunk_format
 from agent.bucket.chunk_store import chunk_key
-from agent.lab.aws.foundation import client
 from agent.model.bucket.generation import GenerationRecord, SourceSnapshot
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.bucket.stored_hold import STOP_REASON
 from agent.model.hold import Hold
+from lab.aws.foundation import client
 from tests.kit.lab import recovery
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.harness import role_keys, summary_of, wait_until, wait_whole

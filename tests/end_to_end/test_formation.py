@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from agent.lab.spec import LabSpec, Pace
+from lab.spec import LabSpec, Pace
 from tests.kit.lab.evidence import RECORD, Document, actions, claim_of, events, log_size, objects, starts_as_new
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.formation import MANUAL_START, reset, start_all, wait_for_machines, wait_formed

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.kit.lab import evidence
 from tests.kit.lab.formation import MANUAL_START, reset, start_all, wait_for_machines, wait_formed
 from tests.kit.lab.harness import member_list, print_logs, running_lab, wait_until

@@ -6,7 +6,7 @@ from itertools import permutations
 
 import pytest
 
-from agent.lab.etcd import members
+from lab.etcd import members
 from tests.cli.give_back.dialogue import asked
 from tests.cli.give_back.parts import lost
 from tests.kit.keys_rig import KeysRig

@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import ACCOUNT
 from agent.model.bucket.recorded_changes import FOLDER
+from lab.client import Instance, Lab
+from lab.spec import ACCOUNT
 from tests.kit.lab import recovery
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.damage import crash_with, spoil_log

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab import recovery
 from tests.kit.lab.cluster_bucket import delete_and_compact, fill
 from tests.kit.lab.evidence import events

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import leader, summary_of, wait_until, wait_whole
 from tests.kit.lab.instance_role import RolePolicy

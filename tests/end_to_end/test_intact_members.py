@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab import recovery
 from tests.kit.lab.harness import alert_of, etcd_processes, stop_agent, summary_of, wait_until, wait_whole
 from tests.kit.lab.production import BUCKET, WITHIN_S, MakeProduction

@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from agent.lab.addresses import in_ipv6
-from agent.lab.etcd import members
-from agent.lab.spec import LabSpec
 from agent.model.addresses import Family
+from lab.addresses import in_ipv6
+from lab.etcd import members
+from lab.spec import LabSpec
 from tests.kit.lab.address_families import live_at
 from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.namespace import network_of_its_own

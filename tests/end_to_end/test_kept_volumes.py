@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.machines.volume_units import LOG
+from lab.client import Instance, Lab
+from lab.machines.volume_units import LOG
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.evidence import actions, member_id, quarantined
 from tests.kit.lab.fixtures import MakeLab

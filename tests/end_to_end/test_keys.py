@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
+from lab.client import Instance, Lab
+from lab.etcd import members
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import a_follower, stop_agent, the_leader, wait_until, wait_whole

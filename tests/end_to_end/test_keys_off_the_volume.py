@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import AGENT_COMMAND
+from lab.client import Instance, Lab
+from lab.spec import AGENT_COMMAND
 from tests.kit.lab.evidence import actions
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import etcd_processes, ready, stop_agent, wait_until

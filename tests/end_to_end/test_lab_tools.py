@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.checkout import ROOT
 from tests.kit.lab import commands, group
 from tests.kit.lab.auth_switch import SETTINGS, switch_on, wait_settled, with_password

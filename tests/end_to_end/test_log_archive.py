@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.machines import processes
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.machines import processes
 from tests.kit.etcd import versions as etcd_versions
 from tests.kit.etcd.calls import PASSWORD
 from tests.kit.lab import recovery

@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from agent.lab.etcd import members
-from agent.lab.spec import LabSpec
+from lab.etcd import members
+from lab.spec import LabSpec
 from tests.kit.lab.harness import wait_whole
 from tests.kit.lab.log_archive import SETTINGS, with_snapshots
 from tests.kit.lab.mixed_fleet import Versions

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
+from lab.client import Lab
+from lab.etcd import members
 from tests.kit.background import in_background
 from tests.kit.lab.cluster_bucket import ClusterBucket, delete_and_compact, fill
 from tests.kit.lab.evidence import events

@@ -5,9 +5,9 @@ import time
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.spec import LabSpec
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.spec import LabSpec
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import actions, etcd_pids, identity, log_size
 from tests.kit.lab.harness import cluster_ids, decision_of, metrics, stays, wait_until, wait_whole

@@ -17,10 +17,10 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
-from agent.lab.spec import OPERATOR_KEY, REGION
 from agent.system.child_process import attached
+from lab.client import Lab
+from lab.etcd import members
+from lab.spec import OPERATOR_KEY, REGION
 from tests.kit.checkout import ROOT
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import summary_of, the_leader, wait_removed, wait_until, wait_whole

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from agent.decide.failures.crash_loop import EXITS_BEFORE_ALERT
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.evidence import etcd_pids, events, log_size, member_id, quarantined
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import a_follower, alert_of, decision_of, metrics, read_imds, wait_until, wait_whole

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
+from lab.client import Lab
+from lab.etcd import members
 from tests.kit.background import in_background
 from tests.kit.checkout import ROOT
 from tests.kit.lab.fixtures import MakeLab

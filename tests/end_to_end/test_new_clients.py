@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 
 from agent.etcd.channels import TlsFiles
-from agent.lab.spec import AGENT_COMMAND
+from lab.spec import AGENT_COMMAND
 from tests.kit.lab.harness import metrics, summary_of, wait_until
 from tests.kit.lab.production import production_lab
 from tests.kit.lab.recovery import PACE, QUICK, on_machine

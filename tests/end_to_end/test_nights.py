@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab.evidence import quarantined
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import wait_until

@@ -11,8 +11,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabSpec
+from lab.client import Instance, Lab
+from lab.spec import LabSpec
 from tests.kit.lab import harness
 from tests.kit.lab.evidence import Document, events
 from tests.kit.lab.observation import checked_lab

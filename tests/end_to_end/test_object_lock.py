@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab.cluster_bucket import fill
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import wait_until, wait_whole

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.examples.bundles import BOM
 from tests.kit.lab import harness
 from tests.kit.lab.recovery import PACE

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
-from agent.lab.etcd.members import ClientTls
+from lab.client import Lab
+from lab.etcd import members
+from lab.etcd.members import ClientTls
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, cannot_see_its_etcd, etcd_processes, fetch, metrics, summary_of, wait_until
 from tests.kit.lab.recovery import PACE, acted, generations, on_machine

@@ -13,11 +13,11 @@ from functools import partial
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.aws.foundation import client
-from agent.lab.etcd import members
-from agent.lab.spec import LabSpec
 from agent.model.bucket.generation import LeaderView
 from agent.model.bucket.snapshot import DATA
+from lab.aws.foundation import client
+from lab.etcd import members
+from lab.spec import LabSpec
 from tests.kit.lab import evidence, recovery
 from tests.kit.lab.all_features import succeeds
 from tests.kit.lab.cluster_bucket import ClusterBucket

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
-from agent.lab.spec import AGENT_COMMAND, LabSpec
+from lab.client import Lab
+from lab.etcd import members
+from lab.spec import AGENT_COMMAND, LabSpec
 from tests.kit.alertmanager import ALERTMANAGER, OnCall, on_call
 from tests.kit.background import in_background
 from tests.kit.etcd.versions import of_line, pinned

@@ -5,7 +5,7 @@ from itertools import count
 
 import pytest
 
-from agent.lab.etcd import members
+from lab.etcd import members
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.named_clusters import succeeded
 from tests.kit.lab.production import CLUSTER, OBSERVER, QUICKER, Production, merged, production_lab

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from agent.aws.permissions import IMAGE_CALLS, PERMISSIONS, Feature
-from agent.lab.client import Lab
-from agent.lab.machines import volume_units
+from lab.client import Lab
+from lab.machines import volume_units
 from tests.kit.lab.cluster_bucket import TWO_DAYS_LATER
 from tests.kit.lab.damage import crash_with, rejoins, spoil_log
 from tests.kit.lab.evidence import events

@@ -11,8 +11,8 @@ from subprocess import Popen
 
 import pytest
 
-from agent.lab.etcd import members
-from agent.lab.spec import LabSpec
+from lab.etcd import members
+from lab.spec import LabSpec
 from tests.kit.lab.all_features import PATIENT, succeeds
 from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.log_archive import SETTINGS, encoded

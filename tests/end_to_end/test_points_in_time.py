@@ -14,9 +14,9 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.etcd.ledger import absent
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.etcd.ledger import absent
 from tests.kit.background import in_background
 from tests.kit.etcd import versions as etcd_versions
 from tests.kit.etcd.calls import PASSWORD

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from agent.etcd.files import wal
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids, log_size
 from tests.kit.lab.harness import member_list, statuses, wait_until

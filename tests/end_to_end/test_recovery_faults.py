@@ -16,10 +16,10 @@ import pytest
 
 from agent.decide.upkeep.snapshot_expiry import MAX_EXPIRED_PER_ROUND
 from agent.host.scratch_etcd import scratch_etcd
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.spec import LabSpec
 from agent.model.bucket.snapshot import BAD, Manifest, SnapshotName
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.spec import LabSpec
 from tests.kit.etcd import versions
 from tests.kit.lab.cluster_bucket import ClusterBucket, fill, later, lines_about
 from tests.kit.lab.evidence import etcd_pids, log_size

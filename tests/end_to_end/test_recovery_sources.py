@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from agent.lab.etcd import members
+from lab.etcd import members
 from tests.kit.lab.handover import SETTINGS, WITHIN_S, Scene, Scenes, scenes
 from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.recovery import generations, keys, terminate_together, wait_formed

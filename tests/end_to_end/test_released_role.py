@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import metrics, summary_of, wait_until, wait_whole

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.spec import LabSpec
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.spec import LabSpec
 from tests.kit.lab import observation
 from tests.kit.lab.harness import (
     a_follower,

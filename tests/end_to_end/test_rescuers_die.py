@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabSpec
+from lab.client import Instance, Lab
+from lab.spec import LabSpec
 from tests.kit.etcd.files import a_tool_that
 from tests.kit.lab.evidence import events, log_size
 from tests.kit.lab.harness import member_list, wait_until, wait_whole

@@ -11,10 +11,10 @@ import pytest
 import zstandard
 
 from agent.bucket import chunk_format
-from agent.lab.client import Lab
-from agent.lab.etcd import members
 from agent.model.bucket.log_archive import Chunk
 from agent.model.bucket.snapshot import Manifest, SnapshotName
+from lab.client import Lab
+from lab.etcd import members
 from tests.kit.forgeries import FAULTS, RIGHT, rewritten
 from tests.kit.lab import production as kit
 from tests.kit.lab.api_server_load import api_server_load

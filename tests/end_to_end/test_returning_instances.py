@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.etcd.members import Member
-from agent.lab.spec import Pace
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.etcd.members import Member
+from lab.spec import Pace
 from tests.kit.background import in_background
 from tests.kit.lab import evidence
 from tests.kit.lab.fixtures import MakeLab

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
+from lab.client import Instance, Lab
+from lab.etcd import members
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids
 from tests.kit.lab.fixtures import MakeLab

@@ -8,9 +8,9 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabSpec
 from agent.system.root_volume import is_on_root_volume
+from lab.client import Instance, Lab
+from lab.spec import LabSpec
 from tests.kit.lab.harness import decision_of, is_whole, ready, running_lab, stays, the_leader, wait_until, wait_whole
 from tests.kit.lab.observation import CALM, actions_done, checked_lab, cluster_state
 from tests.kit.load import Writer

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
+from lab.client import Lab
+from lab.etcd import members
 from tests.kit.lab import kept_volumes, recovery
 from tests.kit.lab.cluster_bucket import ClusterBucket, later
 from tests.kit.lab.harness import (

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.etcd import members
-from agent.lab.spec import LabSpec
+from lab.etcd import members
+from lab.spec import LabSpec
 from tests.kit.lab.harness import cluster_ids, wait_until, wait_whole
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.recovery import PACE, UNDER_LOAD, roles, terminate_together, wait_recovered

@@ -10,10 +10,10 @@ from functools import partial
 
 import pytest
 
-from agent.lab.etcd import members
-from agent.lab.etcd.ledger import absent
-from agent.lab.spec import ACCOUNT, LabSpec
 from agent.model.bucket.sites import COPY_TAG
+from lab.etcd import members
+from lab.etcd.ledger import absent
+from lab.spec import ACCOUNT, LabSpec
 from tests.kit.lab.harness import summary_of, wait_until, wait_whole
 from tests.kit.lab.log_archive import SETTINGS, archiving_lab, kill_at_once, write_and_archive
 from tests.kit.lab.moves import assert_fenced, from_copy, settlements, wait_ready

@@ -5,7 +5,7 @@ from contextlib import ExitStack, nullcontext
 
 import pytest
 
-from agent.lab.etcd import members
+from lab.etcd import members
 from tests.kit.etcd.slow_syncs import FOR_EVER, syncs_take
 from tests.kit.lab.evidence import events
 from tests.kit.lab.harness import (

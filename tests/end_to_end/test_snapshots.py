@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabSpec
 from agent.model.bucket.snapshot import MANIFEST, Manifest, SnapshotName
+from lab.client import Instance, Lab
+from lab.spec import LabSpec
 from tests.kit.lab.cluster_bucket import (
     TWO_DAYS_LATER,
     ClusterBucket,

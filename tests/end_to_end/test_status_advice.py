@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.all_features import PATIENT, SETTINGS, Cluster, LabMeans, everything_on, succeeds
 from tests.kit.lab.evidence import etcd_pids
 from tests.kit.lab.fixtures import MakeLab

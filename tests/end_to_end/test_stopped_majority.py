@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.instance_role import RolePolicy, denials

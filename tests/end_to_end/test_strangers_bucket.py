@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.spec import ACCOUNT, REGION
+from lab.client import Lab
+from lab.spec import ACCOUNT, REGION
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import cluster_ids, etcd_processes, restart_agents, wait_until, wait_whole
 from tests.kit.lab.instance_role import RolePolicy

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance
+from lab.client import Instance
 from tests.kit.lab.group import is_gone, terminate_in_group
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.strict_aws import healthy, strict_lab

@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabSpec
+from lab.client import Instance, Lab
+from lab.spec import LabSpec
 from tests.kit.lab.evidence import log_size
 from tests.kit.lab.harness import member_list, wait_until
 from tests.kit.lab.observation import checked_lab

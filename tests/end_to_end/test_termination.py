@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids, quarantined
 from tests.kit.lab.fixtures import MakeLab

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import old_cluster
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.etcd.ledger import absent, longest_gap_s
-from agent.lab.etcd.members import ClientTls
-from agent.lab.spec import ZONES
+from lab import old_cluster
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.etcd.ledger import absent, longest_gap_s
+from lab.etcd.members import ClientTls
+from lab.spec import ZONES
 from tests.kit.etcd import versions as etcd_versions
 from tests.kit.lab import group, recovery
 from tests.kit.lab.fixtures import MakeLab

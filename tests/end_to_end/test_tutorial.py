@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import clean_up
+from lab.client import clean_up
 from tests.kit.lab import commands
 from tests.kit.lab.harness import wait_until
 from tests.kit.manual.pages import Blocks, runs, tokens

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab.etcd_upgrade import install, stop_etcd
 from tests.kit.lab.evidence import quarantined
 from tests.kit.lab.fixtures import MakeLab

@@ -2,8 +2,8 @@
 
 import pytest
 
-from agent.lab.aws.foundation import client
-from agent.lab.machines.volume_units import LOG
+from lab.aws.foundation import client
+from lab.machines.volume_units import LOG
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import ready, wait_until
 from tests.kit.lab.instance_role import RolePolicy

@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml  # type: ignore[import-untyped]
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.aws.moto_server import running
 from tests.kit.lab.harness import wait_until
 from tests.kit.prometheus import Prometheus, block, host_of, program, scraping, serving, shortened

@@ -20,9 +20,9 @@ from typing import Any
 
 from agent.etcd.library import grpc
 from agent.etcd.protobuf_fields import encode_bytes
-from agent.lab.client import Lab
-from agent.lab.etcd import members
-from agent.lab.etcd.ledger import PREFIX, Ledger, Put, Write, absent
+from lab.client import Lab
+from lab.etcd import members
+from lab.etcd.ledger import PREFIX, Ledger, Put, Write, absent
 from tests.kit.background import in_background
 from tests.kit.lab.harness import endpoints, wait_until
 

@@ -16,8 +16,8 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 import yaml  # type: ignore[import-untyped]
 
-from agent.lab.aws.foundation import OPERATOR
-from agent.lab.client import Lab
+from lab.aws.foundation import OPERATOR
+from lab.client import Lab
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.own_machine import OwnMachine

@@ -17,8 +17,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.spec import OPERATOR_KEY, REGION
+from lab.client import Lab
+from lab.spec import OPERATOR_KEY, REGION
 from tests.kit.checkout import ROOT
 
 EXAMPLE = ROOT / "terraform-example"

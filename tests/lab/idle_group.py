@@ -1,6 +1,6 @@
 """Operations on a lab's group whose instances run the idle agent: launches, hooks and the warm pool."""
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.harness import wait_until
 
 GROUP = "lab"

@@ -2,7 +2,7 @@
 
 import socket
 
-from agent.lab.addresses import Block, claim_block, group_id_of
+from lab.addresses import Block, claim_block, group_id_of
 
 
 def test_a_block_has_one_owner() -> None:

@@ -11,9 +11,9 @@ from threading import Thread
 
 import pytest
 
-from agent.lab.binaries import fetched_etcd, find_etcd
-from agent.lab.prerequisites import require_prerequisites
-from agent.lab.spec import LabError
+from lab.binaries import fetched_etcd, find_etcd
+from lab.prerequisites import require_prerequisites
+from lab.spec import LabError
 from tests.delivery.releases import Releases, fake_etcd
 from tests.kit.checkout import ROOT
 from tests.kit.etcd.versions import INSTALLER, LINES, PRODUCTION_LINE, pinned
@@ -58,7 +58,7 @@ def test_a_mac_is_told_how_to_get_the_lab() -> None:
 
 # ---- the user's cache -----------------------------------------------------------------------------------------------
 
-FIND_ETCD = "from agent.lab.binaries import find_etcd; print(find_etcd())"
+FIND_ETCD = "from lab.binaries import find_etcd; print(find_etcd())"
 PROGRAMS = "awk bash cut grep gzip head install mkdir mktemp mv rm sed sha256sum sort tail tar uname"
 
 
@@ -89,7 +89,8 @@ class Laptop:
         mirror.archive, mirror.sent_bytes, mirror.requests = releases.archive(VERSION).read_bytes(), None, []
 
         (root / "site/packer").mkdir(parents=True)
-        (root / "site/agent").symlink_to(ROOT / "agent")
+        for package in ("agent", "lab"):
+            (root / "site" / package).symlink_to(ROOT / package)
         shutil.copy(INSTALLER, root / "site/packer")
 
         self.bin.mkdir()

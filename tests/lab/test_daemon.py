@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.addresses import Block
-from agent.lab.client import Lab, _daemon_environment, clean_up
-from agent.lab.machines import processes, sweep
-from agent.lab.machines.network import table_name
-from agent.lab.spec import CLOUD_PORT, LabError, LabSpec
+from lab.addresses import Block
+from lab.client import Lab, _daemon_environment, clean_up
+from lab.machines import processes, sweep
+from lab.machines.network import table_name
+from lab.spec import CLOUD_PORT, LabError, LabSpec
 from tests.kit.lab.fixtures import STAND_IN
 from tests.kit.lab.harness import wait_until
 from tests.lab.command_line import lab_command, run_lab
@@ -135,10 +135,10 @@ def test_a_lab_on_a_lifeline_ends_with_its_parent(folder: Path) -> None:
 OWNER = """
 import sys, time
 from pathlib import Path
-from agent.lab.client import Lab
-from agent.lab.machines.processes import marked
-from agent.lab.spec import LabSpec
-from agent.lab.machines.sweep import instances_of
+from lab.client import Lab
+from lab.machines.processes import marked
+from lab.spec import LabSpec
+from lab.machines.sweep import instances_of
 folder = Path(sys.argv[1])
 lab = Lab.start(LabSpec.from_json(sys.argv[2]), folder, lifeline=True)
 lab.wait_agents()
@@ -171,9 +171,9 @@ def test_settle_boots_no_machine_after_the_lab_has_gone_down(folder: Path) -> No
 SETTLES_AFTER_CLOSE = """
 import shutil, sys, threading
 from pathlib import Path
-from agent.lab.addresses import claim_block
-from agent.lab.daemon import Cloud
-from agent.lab.spec import LabSpec
+from lab.addresses import claim_block
+from lab.daemon import Cloud
+from lab.spec import LabSpec
 folder, spec = Path(sys.argv[1]), LabSpec.from_json(sys.argv[2])
 cloud = Cloud(folder, spec, *claim_block(), threading.Event())
 try:
@@ -210,7 +210,7 @@ def test_a_daemon_that_ends_while_it_starts_leaves_no_rule_behind(
     before = orphans()
     folder.mkdir()
     (folder / sweep.SPEC).write_text(SPEC.to_json())
-    daemon = subprocess.Popen([sys.executable, "-m", "agent.lab.daemon", str(folder)], stderr=subprocess.DEVNULL)
+    daemon = subprocess.Popen([sys.executable, "-m", "lab.daemon", str(folder)], stderr=subprocess.DEVNULL)
     time.sleep(after_s)
     daemon.send_signal(number)
     daemon.wait(120)

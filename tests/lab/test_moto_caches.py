@@ -4,7 +4,7 @@ from pkgutil import resolve_name
 
 import pytest
 
-from agent.lab.aws import moto_caches
+from lab.aws import moto_caches
 
 
 @pytest.mark.parametrize(("place", "name"), moto_caches.LOOKUPS)

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from agent.lab.spec import IMDS_PORT, LabSpec
+from lab.spec import IMDS_PORT, LabSpec
 from tests.kit.lab.fixtures import STAND_IN
 from tests.kit.lab.harness import running_lab
 from tests.kit.lab.own_machine import own_machine

@@ -6,8 +6,8 @@ import tomllib
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.aws.foundation import client
-from agent.lab.spec import LabSpec
+from lab.aws.foundation import client
+from lab.spec import LabSpec
 from tests.kit.lab.fixtures import STAND_IN
 from tests.kit.lab.harness import role_keys, running_lab
 from tests.kit.lab.several_clusters import add_cluster

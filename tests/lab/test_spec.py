@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.lab.spec import LabSpec, Pace, shares
+from lab.spec import LabSpec, Pace, shares
 
 
 def test_a_spec_survives_json() -> None:

@@ -5,8 +5,8 @@ import sys
 import pytest
 from botocore.exceptions import ClientError, ConnectionClosedError
 
-from agent.lab.aws.foundation import client
-from agent.lab.spec import REGION, LabSpec
+from lab.aws.foundation import client
+from lab.spec import REGION, LabSpec
 from tests.kit.lab.fixtures import STAND_IN
 from tests.kit.lab.harness import read_imds
 from tests.kit.lab.two_sites import COPY_BUCKET, NEW_BUCKET, NEW_REGION, OLD_PROFILE, two_sites

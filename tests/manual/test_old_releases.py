@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.kit.checkout import ROOT
 from tests.kit.releases import LAST_RELEASE, RELEASES
 
-CHECKED = ("agent/**/*.py", "docs/**/*.md", "docs/*.yaml", "docs/*.json", "*.md", "contributing/*.md")
+CHECKED = ("agent/**/*.py", "lab/**/*.py", "docs/**/*.md", "docs/*.yaml", "docs/*.json", "*.md", "contributing/*.md")
 ON_UPGRADES = {"CHANGELOG.md", "docs/tasks/upgrade.md"}
 READERS_OF_STORED_DATA = {
     "agent/decide/membership/initial_slot.py",

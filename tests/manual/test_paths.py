@@ -11,7 +11,9 @@ from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import OUTSIDE_THE_MANUAL
 from tools.mutants.source import find_test
 
-SOURCES = sorted(path for folder in ("agent", "tests", "tools", "packer") for path in (ROOT / folder).rglob("*.py"))
+SOURCES = sorted(
+    path for folder in ("agent", "lab", "tests", "tools", "packer") for path in (ROOT / folder).rglob("*.py")
+)
 PAGES = sorted(
     path
     for folder in ("", "docs/**/", "contributing/", "tests/**/", "tools/**/")
@@ -19,9 +21,9 @@ PAGES = sorted(
 )
 
 FILE = re.compile(r"`((?:\w+/)*[a-z_0-9]+\.py)(?:::\w+)?`")
-FOLDER = re.compile(r"`((?:agent|tests|tools)/(?:[a-z_0-9]+/)*)`")
-DOTTED = re.compile(r"`((?:agent|tests|tools)(?:\.\w+)+)`")
-NO_MODULES = ("agent.log", "agent.key", "agent.crt")  # files that look like modules
+FOLDER = re.compile(r"`((?:agent|lab|tests|tools)/(?:[a-z_0-9]+/)*)`")
+DOTTED = re.compile(r"`((?:agent|lab|tests|tools)(?:\.\w+)+)`")
+NO_MODULES = ("agent.log", "agent.key", "agent.crt", "lab.json")  # files that look like modules
 
 
 @cache

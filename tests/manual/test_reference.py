@@ -150,7 +150,7 @@ def exit_codes(source: str) -> Iterator[int]:
 
 
 def test_every_exit_code_in_the_commands_code_is_listed() -> None:
-    commands = sources("agent/cli/**/*.py", "agent/lab/commands/*.py", "agent/daemon/run.py")
+    commands = sources("agent/cli/**/*.py", "lab/commands/*.py", "agent/daemon/run.py")
     listed = re.findall(r"^\| (\d+) \|", sections(page("exit-codes.md"))["Exit codes"], re.MULTILINE)
     assert {code for each in commands for code in exit_codes(each)} == set(map(int, listed)), "describe it in MEANINGS"
 

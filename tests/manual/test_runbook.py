@@ -93,7 +93,7 @@ def test_links_within_the_docs_resolve(page: Path) -> None:
 
 def test_links_from_programs_resolve() -> None:
     """Skips anchors that end in an interpolated value."""
-    folders = ("agent", "packer", "systemd", "terraform-example", "tools/aws_check")
+    folders = ("agent", "lab", "packer", "systemd", "terraform-example", "tools/aws_check")
     files = [
         each for folder in folders for each in (ROOT / folder).rglob("*") if each.suffix in (".py", ".tf", ".toml")
     ]

@@ -39,7 +39,7 @@ def test_no_person_word_stands_for_a_component() -> None:
 def test_no_message_has_a_retired_word() -> None:
     """docs/get-started/concepts.md has the words to use. A string without a space is a name, which must not change."""
     found = []
-    for path in ROOT.glob("agent/**/*.py"):
+    for path in (*ROOT.glob("agent/**/*.py"), *ROOT.glob("lab/**/*.py")):
         nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
         docstrings = {each.value for each in nodes if isinstance(each, ast.Expr)}
         found += [

@@ -92,9 +92,8 @@ def test_a_look_of_its_own_is_found(source):
 
 
 def test_only_the_printers_format_times_and_sizes():
-    """The lab imitates the formats of AWS and journalctl."""
     files = {str(each.relative_to(ROOT / "agent")): each.read_text() for each in (ROOT / "agent").rglob("*.py")}
-    suspects = {name: text for name, text in files.items() if OWN_LOOK.search(text) and not name.startswith("lab/")}
+    suspects = {name: text for name, text in files.items() if OWN_LOOK.search(text)}
     found = {name: looks for name, text in suspects.items() if (looks := own_looks(text))}
     assert {name: looks for name, looks in found.items() if name not in EXCEPTIONS} == {}
     assert found.keys() == EXCEPTIONS.keys()

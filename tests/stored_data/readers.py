@@ -22,7 +22,6 @@ from agent.bucket.publications import Publications
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.files.inspection import inspect_files
 from agent.host import expiring_copies, history_file, identity_file, version_note
-from agent.lab.spec import LabSpec
 from agent.model.aws.ebs import Owner
 from agent.model.bucket.client_record import ClientPlace
 from agent.model.bucket.handover import Handover
@@ -38,6 +37,7 @@ from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
 from agent.settings import loading
 from agent.tls.authorities import AuthorityStore
 from agent.tls.certificates import read_issued
+from lab.spec import LabSpec
 from tests.stored_data.fixture_files import PARAMETERS, files_in
 
 SKIPPED = "skipped"

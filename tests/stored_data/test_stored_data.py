@@ -20,12 +20,12 @@ import pytest
 import agent.model
 from agent.aws.objects import Objects
 from agent.aws.session import Aws
-from agent.lab.client import Lab
-from agent.lab.etcd import members
-from agent.lab.spec import LabSpec
 from agent.model.bucket.revival import Revival
 from agent.model.bucket.snapshot import SUFFIXES, Origin
 from agent.model.hold import Hold
+from lab.client import Lab
+from lab.etcd import members
+from lab.spec import LabSpec
 from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, client
 from tests.kit.etcd import versions
 from tests.kit.lab import recovery

@@ -9,11 +9,11 @@ import pytest
 from agent.aws.permissions import Holder, Scope, policy
 from agent.aws.tagged_groups import BUCKET_OWNER_TAG
 from agent.cli import main as cli
-from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.faults import Refused
 from agent.settings import loading, published
 from agent.wiring.clients import Wiring
 from agent.wiring.instance import InstanceWiring
+from lab.aws.iam.policies import Request, allowed
 from tests.cli import operators_machine
 from tests.kit.aws.bucket_contents import NAME
 from tests.kit.aws.imds_server import IDENTITY, lab_imds

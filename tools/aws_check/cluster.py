@@ -14,8 +14,8 @@ import urllib3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from agent.lab.etcd.members import Status
 from agent.model.aws.ebs import CLUSTER_TAG
+from lab.etcd.members import Status
 from tools.aws_check.etcd import Endpoint, User
 
 SIZE = 3

@@ -10,7 +10,7 @@ from typing import Any
 
 from agent.etcd.library import etcdrpc, grpc, wire
 from agent.etcd.protobuf_fields import encode_bytes, encode_ints
-from agent.lab.etcd.members import CLIENT_PORT, TIMEOUT_S, Status
+from lab.etcd.members import CLIENT_PORT, TIMEOUT_S, Status
 
 LONG_TIMEOUT_S = 10.0
 OPTIONS = (

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from botocore.exceptions import ClientError
 
-from agent.lab.etcd.ledger import Write, absent
+from lab.etcd.ledger import Write, absent
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import wait_until
 from tests.kit.terraform import Terraform, TerraformFailed

@@ -3,8 +3,8 @@
 import time
 from collections.abc import Collection, Sequence
 
-from agent.lab.etcd.ledger import Ledger, Write
 from agent.model.policy import Policy
+from lab.etcd.ledger import Ledger, Write
 from tools.aws_check.cluster import Cluster
 from tools.aws_check.etcd import CallFailed, Endpoint
 from tools.aws_check.report import Outage

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from agent.etcd.library import grpc
 from agent.etcd.protobuf_fields import encode_bytes
-from agent.lab.etcd import members
+from lab.etcd import members
 from tests.kit.etcd.cluster import PATIENCE_S, Cluster, _free_block
 
 VALUE_BYTES = 4096

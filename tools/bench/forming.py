@@ -20,8 +20,8 @@ from pathlib import Path
 from statistics import mean, median
 
 from agent.aws.loader import DESCRIPTIONS
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.kit.etcd.versions import EtcdVersion
 from tools.bench import bare, least_agent, processes
 from tools.bench.report import Table, spread

@@ -7,8 +7,8 @@ from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.kit.etcd.cluster import wait_until
 from tests.kit.etcd.versions import EtcdVersion
 from tools.bench import bare, hurried_agent, processes

@@ -20,9 +20,9 @@ from typing import Any
 
 from agent.etcd.library import grpc
 from agent.etcd.protobuf_fields import encode_bytes
-from agent.lab.aws.foundation import client
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import REGION
+from lab.aws.foundation import client
+from lab.client import Instance, Lab
+from lab.spec import REGION
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab.cluster_bucket import first_in_turn
 from tests.kit.lab.harness import stop_agent, wait_until

@@ -12,8 +12,8 @@ from itertools import cycle
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Lab
-from agent.lab.spec import LabSpec
+from lab.client import Lab
+from lab.spec import LabSpec
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab import archive_faults, kept_volumes, log_archive
 from tests.kit.lab.recovery import PACE, wait_recovered, wait_snapshot

@@ -15,11 +15,11 @@ from itertools import pairwise
 from pathlib import Path
 
 from agent.bucket.volume_ledger import VOLUMES
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.etcd.ledger import Ledger
-from agent.lab.spec import LabSpec
 from agent.model.bucket.kept_volumes import VolumeEntry
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.etcd.ledger import Ledger
+from lab.spec import LabSpec
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab.evidence import member_id
 from tests.kit.lab.harness import a_follower, member_list, wait_until

@@ -13,9 +13,9 @@ from datetime import datetime
 from itertools import accumulate, pairwise, takewhile
 from typing import Any
 
-from agent.lab.client import Instance
 from agent.model.decision import actions, tasks
 from agent.model.decision.names import external_name
+from lab.client import Instance
 
 BOOT, LOAD, WAIT, SOURCE, DOWNLOAD, RESTORE, START, ELECTION = PHASES = (
     "the replacements boot",

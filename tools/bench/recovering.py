@@ -27,12 +27,12 @@ from typing import Any
 
 from agent.etcd.library import grpc
 from agent.etcd.protobuf_fields import encode_bytes
-from agent.lab.aws.foundation import client
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.spec import REGION, LabSpec, Pace
 from agent.model.bucket.snapshot import MANIFEST
 from agent.model.policy import Policy
+from lab.aws.foundation import client
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.spec import REGION, LabSpec, Pace
 from tests.kit.etcd import versions
 from tests.kit.etcd.cluster import Cluster, Server, running
 from tests.kit.etcd.versions import EtcdVersion

@@ -20,12 +20,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from agent.lab.aws.foundation import client
-from agent.lab.client import Lab
-from agent.lab.etcd import members
-from agent.lab.spec import REGION
 from agent.model.bucket.snapshot import MANIFEST
 from agent.model.policy import Policy
+from lab.aws.foundation import client
+from lab.client import Lab
+from lab.etcd import members
+from lab.spec import REGION
 from tests.kit.etcd import versions
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.load import flood

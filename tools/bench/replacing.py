@@ -18,11 +18,11 @@ from pathlib import Path
 
 from agent.etcd.client import EtcdClient
 from agent.etcd.startup import read_startup
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.etcd.ledger import Ledger
-from agent.lab.spec import LabSpec
 from agent.model.faults import CallError
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.etcd.ledger import Ledger
+from lab.spec import LabSpec
 from tests.kit.etcd.cluster import Cluster
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab.kept_volumes import no_launches

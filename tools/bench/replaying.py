@@ -26,15 +26,15 @@ from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket
 from agent.etcd.client import EtcdClient
 from agent.etcd.files.tail import LogTail
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.spec import REGION, LabSpec, Pace
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.names import external_name
 from agent.model.decision.tasks import ReplayArchive
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.policy import Policy
 from agent.system.clock import SystemClock
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.spec import REGION, LabSpec, Pace
 from tests.kit.etcd.cluster import wait_until
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab.recovery import take_snapshot

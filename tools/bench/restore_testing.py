@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.host.scratch import used_bytes
-from agent.lab.aws.foundation import client
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.spec import REGION
+from lab.aws.foundation import client
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.spec import REGION
 from tests.kit.background import in_background
 from tests.kit.etcd.calls import PASSWORD
 from tests.kit.etcd.versions import EtcdVersion

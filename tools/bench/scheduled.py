@@ -10,8 +10,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabSpec
+from lab.client import Instance, Lab
+from lab.spec import LabSpec
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab.harness import agent_status, stop_agent, wait_until, wait_whole
 from tools.bench import bare

@@ -8,7 +8,7 @@ import subprocess
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from agent.lab.client import Instance
+from lab.client import Instance
 from tests.kit.lab.harness import agent_status
 from tools.chaos.case import Case, with_one_disk
 from tools.chaos.scene import Scene

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
-from agent.lab.client import Lab
-from agent.lab.etcd.members import ClientTls
+from lab.client import Lab
+from lab.etcd.members import ClientTls
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.recovery import on_machine
 from tests.kit.lab.tls_files import SharedCertificates, possible_addresses

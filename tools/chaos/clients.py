@@ -21,9 +21,9 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Self
 
-from agent.lab.client import Lab
-from agent.lab.etcd.members import ClientTls, connection
-from agent.lab.spec import LabError
+from lab.client import Lab
+from lab.etcd.members import ClientTls, connection
+from lab.spec import LabError
 from tests.kit.lab.harness import wait_until
 from tools.chaos.history import Held, Holding, Listing, Outcome, Read, Write
 

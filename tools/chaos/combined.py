@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass
 
-from agent.lab.client import Instance
+from lab.client import Instance
 from tools.chaos import in_aws, network
 from tools.chaos.case import Case, Next
 from tools.chaos.checker import Loss

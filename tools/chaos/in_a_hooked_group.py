@@ -6,7 +6,7 @@ bucket before its instance is terminated.
 
 from collections.abc import Callable
 
-from agent.lab.client import Instance
+from lab.client import Instance
 from tools.chaos.case import Case, Next
 from tools.chaos.scene import Scene
 

@@ -16,9 +16,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from itertools import count, permutations
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd.members import CLIENT_PORT
-from agent.lab.spec import LabError
+from lab.client import Instance, Lab
+from lab.etcd.members import CLIENT_PORT
+from lab.spec import LabError
 
 PEER_PORT = CLIENT_PORT + 1
 RELAY_PORT = 7000

@@ -8,8 +8,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from agent.lab.client import Instance
-from agent.lab.etcd import members
+from lab.client import Instance
+from lab.etcd import members
 from tests.kit.lab.harness import statuses, wait_whole
 from tests.kit.lab.recovery import manifests
 from tools.chaos.case import Case, with_one_disk, without_disks

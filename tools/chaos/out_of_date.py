@@ -13,7 +13,7 @@ from contextlib import ExitStack, closing, contextmanager
 from datetime import timedelta
 from http.client import HTTPConnection
 
-from agent.lab.etcd.members import connection
+from lab.etcd.members import connection
 from tests.kit.lab.harness import ready
 from tools.chaos.case import Case, Tls, with_one_disk
 from tools.chaos.certificates import HOUR

@@ -16,8 +16,8 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from agent.lab.client import Lab
-from agent.lab.spec import LabError, LabSpec, Pace
+from lab.client import Lab
+from lab.spec import LabError, LabSpec, Pace
 from tests.kit.etcd import versions
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import quarantined

@@ -13,8 +13,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from dataclasses import dataclass, field
 from typing import Any
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabError
+from lab.client import Instance, Lab
+from lab.spec import LabError
 from tests.kit.lab.harness import is_whole, leader, wait_until
 from tests.kit.lab.recovery import generations, head, manifests
 from tools.chaos.certificates import Certificates

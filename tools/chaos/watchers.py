@@ -16,7 +16,7 @@ from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from typing import Any, Self
 
-from agent.lab.etcd.members import connection
+from lab.etcd.members import connection
 from tests.kit.lab.harness import wait_until
 from tools.chaos.clients import PATIENCE_S, Crowd, decoded, ledger_range, listing
 from tools.chaos.history import Compacted, Event, Holding, Watched

@@ -72,7 +72,7 @@ def run_control(tests: Sequence[str], times: int) -> Verdict:
 
 def _copy_repository(root: Path) -> None:
     """Copy the compiled modules too, but none that another process is still writing under a temporary name."""
-    for name in ("agent", "packer", "terraform-example", "tests", "tools"):
+    for name in ("agent", "lab", "packer", "terraform-example", "tests", "tools"):
         shutil.copytree(ROOT / name, root / name, ignore=shutil.ignore_patterns("*.pyc.*", ".terraform"))
     shutil.copy(ROOT / "pyproject.toml", root)
     binaries = ROOT / ".cache" / "etcd"

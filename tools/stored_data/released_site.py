@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from agent.host.scratch import SCRATCH
-from agent.lab.client import Instance, Lab
 from agent.tls.certificate_sets import STATE_DIRECTORY
+from lab.client import Instance, Lab
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids, identity
 from tests.kit.lab.harness import AS_OPERATOR, stop_agent, wait_until

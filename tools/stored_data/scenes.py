@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from agent.lab import old_cluster
-from agent.lab.spec import LabSpec
+from lab import old_cluster
+from lab.spec import LabSpec
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import identity
 from tests.kit.lab.harness import read_imds, running_lab, statuses, wait_until, wait_whole

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from agent.cli import main as cli
-from agent.lab.etcd import members
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest
 from agent.model.etcd.cluster import STOP_ALARM
 from agent.system.clock import SystemClock
+from lab.etcd import members
 from tests.kit.archive_rig import ArchiveRig
 from tests.kit.aws.moto_server import REAL, REGION, Gateway
 from tests.kit.etcd.cluster import running

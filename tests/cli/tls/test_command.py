@@ -12,13 +12,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from agent.aws.permissions import policy
 from agent.cli.main import main
 from agent.cli.tls.command import clients_need, first_unused, issue_client
-from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.faults import Refused
 from agent.model.host.certificates import Authorities, IssuedCertificates
 from agent.settings import loading
 from agent.tls.authorities import Keys, chain_to
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, new_authority
 from agent.wiring.iam_scope import iam_scope
+from lab.aws.iam.policies import Request, allowed
 from tests.kit.manual.pages import MANUAL
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Any
 
 from agent.aws.imds import Imds
-from agent.lab.aws.imds.server import ImdsServer, Metadata
+from lab.aws.imds.server import ImdsServer, Metadata
 from tests.kit.aws.moto_server import Calls, Gateway, gateway_to, running
 
 STATE = "meta-data/autoscaling/target-lifecycle-state"

@@ -300,7 +300,7 @@ def closed_port() -> Iterator[str]:
 
 MOTO = """
 import gc, threading
-from agent.lab.aws import moto_caches
+from lab.aws import moto_caches
 gc.set_threshold(100_000)  # moto loads a service's large tables at its first request, and they are never garbage
 moto_caches.install()
 from moto.server import ThreadedMotoServer

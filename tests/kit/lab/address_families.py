@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from agent.lab.client import Instance, Lab
-from agent.lab.machines.processes import marked
 from agent.model.addresses import Family, family_in
+from lab.client import Instance, Lab
+from lab.machines.processes import marked
 from tests.kit.lab.harness import agent_status, member_list, wait_until, wait_whole
 from tests.kit.lab.whole_life import PATIENCE_S, live_a_whole_life
 

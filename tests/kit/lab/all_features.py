@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab import commands
 from tests.kit.lab.evidence import identity
 from tests.kit.lab.fixtures import MakeLab

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
+from lab.client import Lab
+from lab.etcd import members
 from tests.kit.background import in_background
 
 PODS = 200

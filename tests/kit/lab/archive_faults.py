@@ -13,8 +13,8 @@ from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
+from lab.client import Instance, Lab
+from lab.etcd import members
 from tests.kit.lab import log_archive
 from tests.kit.lab.harness import is_whole, the_leader, wait_until
 from tests.kit.lab.recovery import generations, manifests, wait_recovered

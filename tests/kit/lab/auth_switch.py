@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.harness import fetch, ready, wait_until
 from tests.kit.lab.observation import CALM
 from tests.kit.lab.recovery import on_machine

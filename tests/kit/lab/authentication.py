@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
 from agent.model.ids import ClientUrl
+from lab.client import Lab
+from lab.etcd import members
 from tests.kit.etcd.calls import PASSWORD, enable_auth
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab.fixtures import MakeLab

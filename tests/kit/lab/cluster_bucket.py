@@ -21,10 +21,10 @@ from typing import Any
 import zstandard
 from botocore.exceptions import ClientError
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
 from agent.model.bucket.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
 from agent.model.ids import GenerationNumber
+from lab.client import Lab
+from lab.etcd import members
 from tests.kit.background import in_background
 from tests.kit.lab.evidence import events
 from tests.kit.lab.harness import leader, member_list

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from agent.etcd.files.records import ENTRY, records
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.evidence import actions, etcd_pids, log_size, member_id, quarantined
 from tests.kit.lab.harness import cluster_ids, wait_until, wait_whole
 from tests.kit.lab.recovery import wait_recorded

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from agent.host import version_note
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.etcd.versions import LINES, of_line, pinned
 from tests.kit.lab.harness import statuses, wait_until, wait_whole
 

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.machines.processes import marked
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.machines.processes import marked
 from tests.kit.lab.harness import cluster_ids, member_list
 
 Document = dict[str, Any]

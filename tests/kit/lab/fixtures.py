@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.spec import LabError, LabSpec, Pace
+from lab.client import Lab
+from lab.spec import LabError, LabSpec, Pace
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import print_logs, running_lab, wait_whole
 from tests.kit.lab.observation import checked_lab

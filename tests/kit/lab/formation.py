@@ -8,8 +8,8 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from agent.lab.client import Lab
-from agent.lab.spec import Pace
+from lab.client import Lab
+from lab.spec import Pace
 from tests.kit.lab.evidence import FORMED, assert_one_cluster, objects
 from tests.kit.lab.harness import wait_until, wait_whole
 

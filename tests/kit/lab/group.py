@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.harness import (
     wait_until,
     wait_whole,

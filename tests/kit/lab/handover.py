@@ -15,14 +15,14 @@ from typing import Any
 
 import pytest
 
-from agent.lab import old_cluster
-from agent.lab.aws.foundation import OPERATOR
-from agent.lab.client import Instance, Lab, Server
-from agent.lab.etcd import members
-from agent.lab.etcd.ledger import Write, absent, longest_gap_s
-from agent.lab.etcd.members import ClientTls, Member, Status
-from agent.lab.machines.machine import own_group
-from agent.lab.spec import ZONES
+from lab import old_cluster
+from lab.aws.foundation import OPERATOR
+from lab.client import Instance, Lab, Server
+from lab.etcd import members
+from lab.etcd.ledger import Write, absent, longest_gap_s
+from lab.etcd.members import ClientTls, Member, Status
+from lab.machines.machine import own_group
+from lab.spec import ZONES
 from tests.kit.background import in_background
 from tests.kit.lab import commands
 from tests.kit.lab.harness import endpoints, wait_until

@@ -17,11 +17,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.etcd.members import Member, Status
-from agent.lab.machines import sweep, volume_units
-from agent.lab.spec import IMDS_PORT, OPERATOR_KEY, LabSpec
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.etcd.members import Member, Status
+from lab.machines import sweep, volume_units
+from lab.spec import IMDS_PORT, OPERATOR_KEY, LabSpec
 from tests.kit.etcd.cluster import PATIENCE_S
 
 HTTP_PORT = 9379

@@ -5,8 +5,8 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
-from agent.lab.client import Lab
-from agent.lab.spec import ROLE
+from lab.client import Lab
+from lab.spec import ROLE
 
 KMS_KEY = "arn:aws:kms:eu-west-1:123456789012:key/11111111-2222-3333-4444-555555555555"
 

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.etcd.ledger import absent
-from agent.lab.spec import LabSpec
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.etcd.ledger import absent
+from lab.spec import LabSpec
 from tests.kit.lab.evidence import Document, identity, member_id, objects
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import is_whole, wait_until

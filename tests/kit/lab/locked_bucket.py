@@ -1,6 +1,6 @@
 """Object Lock on a bucket of the lab."""
 
-from agent.lab.client import Lab
+from lab.client import Lab
 
 
 def lock(lab: Lab, bucket: str) -> None:

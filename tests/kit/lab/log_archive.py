@@ -7,8 +7,8 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from agent.lab.client import Instance, Lab
-from agent.lab.machines import processes
+from lab.client import Instance, Lab
+from lab.machines import processes
 from tests.kit.lab.evidence import Document
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import wait_until, wait_whole

@@ -4,7 +4,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import decision_of, stop_agent, wait_until
 from tests.kit.lab.recovery import environment_of

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from datetime import datetime
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.evidence import etcd_pids
 from tests.kit.lab.harness import decision_of, stays, wait_until
 from tests.kit.lab.recover_command import SURE

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from agent.lab.client import Instance
+from lab.client import Instance
 from tests.kit.lab import recovery
 from tests.kit.lab.harness import summary_of, wait_until
 from tests.kit.lab.own_machine import Done, OwnMachine

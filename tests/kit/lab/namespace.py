@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.addresses import IPV6_NETWORK
+from lab.addresses import IPV6_NETWORK
 
 CLONE_NEWNET = 0x4000_0000
 NONLOCAL_BIND = Path("/proc/sys/net/ipv6/ip_nonlocal_bind")

@@ -13,10 +13,10 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, Self
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.machines import sweep
-from agent.lab.spec import LabSpec
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.machines import sweep
+from lab.spec import LabSpec
 from tests.kit.background import in_background
 from tests.kit.lab.evidence import events
 from tests.kit.lab.harness import (

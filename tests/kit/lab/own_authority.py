@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from agent.lab.aws.foundation import OPERATOR
-from agent.lab.client import Lab
+from lab.aws.foundation import OPERATOR
+from lab.client import Lab
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.recovery import on_machine
 from tests.kit.load import Writer

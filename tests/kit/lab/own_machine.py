@@ -18,9 +18,9 @@ from tempfile import mkdtemp
 
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.machines.machine import own_group
 from agent.system.child_process import attached
+from lab.client import Lab
+from lab.machines.machine import own_group
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import AS_OPERATOR
 

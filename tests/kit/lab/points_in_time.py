@@ -13,8 +13,8 @@ from typing import Any
 
 import zstandard
 
-from agent.lab.client import Lab
-from agent.lab.etcd import members
+from lab.client import Lab
+from lab.etcd import members
 from tests.kit.etcd import versions
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.evidence import Document

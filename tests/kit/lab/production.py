@@ -18,10 +18,10 @@ from typing import Any
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.spec import ACCOUNT, LabSpec
 from agent.model.aws.alarm import ALARM_ON, ALARM_TAG
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.spec import ACCOUNT, LabSpec
 from tests.kit.lab import recovery
 from tests.kit.lab.harness import summary_of, wait_until
 from tests.kit.lab.named_clusters import succeeded

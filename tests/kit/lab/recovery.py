@@ -19,12 +19,12 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd import members
-from agent.lab.etcd.ledger import Write
-from agent.lab.machines.processes import ETCD_IN_SCRATCH, marked
-from agent.lab.spec import Pace
 from agent.model.policy import Policy
+from lab.client import Instance, Lab
+from lab.etcd import members
+from lab.etcd.ledger import Write
+from lab.machines.processes import ETCD_IN_SCRATCH, marked
+from lab.spec import Pace
 from tests.kit.lab import commands
 from tests.kit.lab.evidence import Document, events, identity, quarantined
 from tests.kit.lab.harness import cluster_ids, member_list, statuses, stays, the_leader, wait_until, wait_whole

@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from agent.lab.client import Lab
-from agent.lab.spec import ACCOUNT
+from lab.client import Lab
+from lab.spec import ACCOUNT
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.recovery import root
 

@@ -5,7 +5,7 @@ import signal
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.evidence import log_size
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.recovery import generations, keys, record_key

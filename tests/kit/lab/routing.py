@@ -3,7 +3,7 @@
 import dns.message
 import dns.query
 
-from agent.lab.client import Lab
+from lab.client import Lab
 
 DNS_NAME = "etcd.example.internal"
 

@@ -5,11 +5,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from agent.lab.aws import foundation
-from agent.lab.aws.ec2.user_data import user_data_with
-from agent.lab.client import Lab
-from agent.lab.machines import sweep
-from agent.lab.spec import LabSpec
+from lab.aws import foundation
+from lab.aws.ec2.user_data import user_data_with
+from lab.client import Lab
+from lab.machines import sweep
+from lab.spec import LabSpec
 
 
 class OneCluster(Lab):

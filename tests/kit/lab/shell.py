@@ -14,8 +14,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from agent.lab.client import Lab
-from agent.lab.spec import OPERATOR_KEY
+from lab.client import Lab
+from lab.spec import OPERATOR_KEY
 from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import AWS_CLI, Block, aws_cli
 

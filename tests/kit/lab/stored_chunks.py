@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import zstandard
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab.evidence import Document
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.recovery import KEY, keys, root

@@ -6,8 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Lab
-from agent.lab.refusals import ALWAYS
+from lab.client import Lab
+from lab.refusals import ALWAYS
 from tests.kit.lab.group import a_target_group
 from tests.kit.lab.harness import voters, wait_until, wait_whole
 from tests.kit.lab.observation import checked_lab

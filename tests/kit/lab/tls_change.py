@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from agent.lab.client import Instance, Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import ready, wait_until
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, wait_formed

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.lab.recovery import QUICK
 from tests.kit.tls_material import Authority
 

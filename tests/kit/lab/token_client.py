@@ -12,7 +12,7 @@ from pathlib import Path
 import grpc
 
 from agent.etcd.library import etcdrpc
-from agent.lab.client import Lab
+from lab.client import Lab
 from tests.kit.background import in_background
 from tests.kit.lab.harness import wait_until
 

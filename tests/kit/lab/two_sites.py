@@ -21,12 +21,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from agent.lab.client import Lab
-from agent.lab.machines import processes, sweep
-from agent.lab.machines.families import copy_until_closed
-from agent.lab.spec import ACCOUNT, CLOUD_PORT, OPERATOR_KEY, LabSpec
 from agent.model.bucket.sites import COPY_TAG
 from agent.model.hold import UNTIL_ADOPTED
+from lab.client import Lab
+from lab.machines import processes, sweep
+from lab.machines.families import copy_until_closed
+from lab.spec import ACCOUNT, CLOUD_PORT, OPERATOR_KEY, LabSpec
 from tests.kit.background import in_background
 from tests.kit.lab.harness import AS_OPERATOR, running_lab
 from tests.kit.lab.own_machine import OwnMachine, own_machine

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from agent.lab.client import Instance, Lab
-from agent.lab.etcd.ledger import Write
-from agent.lab.spec import LabSpec
+from lab.client import Instance, Lab
+from lab.etcd.ledger import Write
+from lab.spec import LabSpec
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import Document, etcd_pids, log_size, member_id, quarantined, starts_as_new
 from tests.kit.lab.harness import agent_status, cluster_ids, wait_until, wait_whole

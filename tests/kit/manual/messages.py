@@ -21,8 +21,8 @@ def recovery_blockers() -> set[str]:
 
 
 def log_messages() -> set[str]:
-    """Return the warnings and errors that the agent logs. The lab's are left out, and findings are no log lines."""
-    others = (AGENT / "lab", AGENT / "cli/doctor", AGENT / "cli/adopt/checks", AGENT / "cli/adopt/preflight.py")
+    """Return the warnings and errors that the agent logs. Findings are no log lines."""
+    others = (AGENT / "cli/doctor", AGENT / "cli/adopt/checks", AGENT / "cli/adopt/preflight.py")
     paths = (path for path in AGENT.rglob("*.py") if not any(map(path.is_relative_to, others)))
     return {FORMAT_FIELD.sub(PLACEHOLDER, each) for path in paths for each in _Module(path).logged()}
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.lab.aws.answers import emptied, error_body, without
+from lab.aws.answers import emptied, error_body, without
 
 INSTANCES = b"""<?xml version="1.0"?><DescribeInstancesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/">
 <reservationSet><item><instancesSet><item><instanceId>i-1</instanceId></item></instancesSet></item>

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.lab.aws.calls import read_call
+from lab.aws.calls import read_call
 from tests.lab.aws.signed_requests import request
 
 

@@ -5,7 +5,7 @@ from botocore.parsers import create_parser
 from botocore.serialize import create_serializer
 from urllib3 import request
 
-from agent.lab.aws.foundation import OPERATOR_KEY
+from lab.aws.foundation import OPERATOR_KEY
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError, ReadTimeoutError
 
-from agent.lab.aws.foundation import client
-from agent.lab.client import Lab
-from agent.lab.spec import LabError
+from lab.aws.foundation import client
+from lab.client import Lab
+from lab.spec import LabError
 from tests.kit.lab.harness import role_keys, wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]

@@ -2,8 +2,8 @@
 
 import pytest
 
-from agent.lab.aws.calls import Call
-from agent.lab.aws.faults import Fault, FaultInjector
+from lab.aws.calls import Call
+from lab.aws.faults import Fault, FaultInjector
 
 LISTING = Call("ec2", "DescribeInstances", "i-1", "i-2")
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from agent.lab.aws.gateway import Gateway
+from lab.aws.gateway import Gateway
 from tests.lab.aws.signed_requests import request
 
 

@@ -8,9 +8,9 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from agent.lab.aws.foundation import OPERATOR
-from agent.lab.client import Lab
-from agent.lab.spec import REGION
+from lab.aws.foundation import OPERATOR
+from lab.client import Lab
+from lab.spec import REGION
 from tests.kit.lab.locked_bucket import lock
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]

@@ -7,10 +7,10 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab import refusals
-from agent.lab.aws.foundation import OPERATOR, client
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import REGION, LabError, LabSpec
+from lab import refusals
+from lab.aws.foundation import OPERATOR, client
+from lab.client import Instance, Lab
+from lab.spec import REGION, LabError, LabSpec
 from tests.kit.lab.group import a_target_group
 from tests.kit.lab.harness import role_keys, wait_until
 

@@ -4,7 +4,7 @@ import socket
 
 from werkzeug.serving import make_server
 
-from agent.lab.aws.request_handler import RequestHandler
+from lab.aws.request_handler import RequestHandler
 
 
 def writes_for(request: bytes) -> list[bytes]:

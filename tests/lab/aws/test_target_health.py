@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.lab.aws.target_health import Rules, State, Target, chosen, cut_off, matches
-from agent.lab.routing.endpoints import ATTRIBUTES, HEALTH_CHECK, with_certificate_names
-from agent.lab.spec import LabSpec
+from lab.aws.target_health import Rules, State, Target, chosen, cut_off, matches
+from lab.routing.endpoints import ATTRIBUTES, HEALTH_CHECK, with_certificate_names
+from lab.spec import LabSpec
 from tests.kit.checkout import ROOT
 
 RULES = Rules(

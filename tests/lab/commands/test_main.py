@@ -20,10 +20,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.binaries import beside
-from agent.lab.client import Lab, clean_up
-from agent.lab.commands.place import Place
-from agent.lab.machines import processes
+from lab.binaries import beside
+from lab.client import Lab, clean_up
+from lab.commands.place import Place
+from lab.machines import processes
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import member_list, the_leader, wait_until, wait_whole
 from tests.kit.manual.pages import Blocks, runs

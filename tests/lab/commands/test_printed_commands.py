@@ -13,10 +13,10 @@ import pytest
 from botocore import xform_name
 
 from agent.cli.main import COMMANDS
-from agent.lab.client import Lab
-from agent.lab.commands.login import with_program
-from agent.lab.commands.tools import AGENT, PROGRAMS
-from agent.lab.spec import TERMINATE_HOOK_S
+from lab.client import Lab
+from lab.commands.login import with_program
+from lab.commands.tools import AGENT, PROGRAMS
+from lab.spec import TERMINATE_HOOK_S
 from tests.kit.checkout import ROOT
 from tests.kit.lab import commands, group
 from tests.kit.lab.fixtures import STAND_IN, MakeLab

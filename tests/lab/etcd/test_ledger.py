@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from agent.lab.etcd.ledger import Ledger, Write, absent, longest_gap_s
+from lab.etcd.ledger import Ledger, Write, absent, longest_gap_s
 from tests.kit.etcd.cluster import wait_until
 
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.machines.processes import alive, marked
-from agent.lab.spec import LabError
+from lab.client import Instance, Lab
+from lab.machines.processes import alive, marked
+from lab.spec import LabError
 from tests.kit.lab.harness import stays, wait_until
 from tests.lab.idle_group import boots
 

@@ -6,8 +6,8 @@ import sys
 import uuid
 from pathlib import Path
 
-from agent.lab.machines import processes
-from agent.lab.machines.processes import MARK, marked
+from lab.machines import processes
+from lab.machines.processes import MARK, marked
 
 
 def test_a_process_is_found_while_its_exec_is_still_under_way():

@@ -6,7 +6,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from agent.lab.machines.sweep import remove_files
+from lab.machines.sweep import remove_files
 
 
 def test_files_that_a_dying_process_still_creates_are_removed(tmp_path: Path) -> None:

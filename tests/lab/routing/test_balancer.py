@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabError, LabSpec
+from lab.client import Instance, Lab
+from lab.spec import LabError, LabSpec
 from tests.kit.lab.group import terminate_in_group
 from tests.kit.lab.harness import running_lab, wait_until
 

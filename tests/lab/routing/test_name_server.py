@@ -12,9 +12,9 @@ import dns.query
 import dns.rcode
 import pytest
 
-from agent.lab.client import Lab
-from agent.lab.routing.name_server import Record, Resolver
-from agent.lab.spec import ZONE_ID, LabSpec
+from lab.client import Lab
+from lab.routing.name_server import Record, Resolver
+from lab.spec import ZONE_ID, LabSpec
 from tests.kit.lab.harness import running_lab
 
 NAME = "etcd.example.internal."

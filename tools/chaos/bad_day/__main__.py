@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from itertools import cycle
 
-from agent.lab.client import Instance, Lab
-from agent.lab.machines import sweep
-from agent.lab.spec import LabError, LabSpec
+from lab.client import Instance, Lab
+from lab.machines import sweep
+from lab.spec import LabError, LabSpec
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import agent_status, is_whole, metrics, wait_whole

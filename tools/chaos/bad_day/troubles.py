@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from agent.lab.client import Instance
-from agent.lab.etcd import members
+from lab.client import Instance
+from lab.etcd import members
 from tests.kit.lab.harness import HTTP_PORT, agent_status, leader
 from tests.kit.lab.recovery import head, on_machine, record_key, root
 from tools.chaos import network

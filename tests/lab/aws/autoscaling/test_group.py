@@ -8,8 +8,8 @@ from collections import Counter
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.client import Lab
-from agent.lab.machines.processes import alive, marked
+from lab.client import Lab
+from lab.machines.processes import alive, marked
 from tests.kit.lab.harness import wait_until
 from tests.lab.idle_group import GROUP, boots, complete, in_service, launch, put_hook
 

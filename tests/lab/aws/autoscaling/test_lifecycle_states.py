@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from agent.lab.aws.ec2.launch_volumes import DATA, ROOT
-from agent.lab.client import Lab
-from agent.lab.spec import LabError
+from lab.aws.ec2.launch_volumes import DATA, ROOT
+from lab.client import Lab
+from lab.spec import LabError
 from tests.kit.lab.harness import read_imds, wait_until
 from tests.lab.command_line import run_lab
 from tests.lab.idle_group import GROUP, boots, complete, in_warm_pool, launch, listed, put_hook, wait_state

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.aws.autoscaling.refresh import Room, room
-from agent.lab.client import Instance, Lab
+from lab.aws.autoscaling.refresh import Room, room
+from lab.client import Instance, Lab
 from tests.kit.lab.group import newest_refresh, refresh, start_refresh, wait_refreshed
 from tests.kit.lab.harness import wait_until
 from tests.lab.idle_group import GROUP, complete, in_warm_pool, launch, listed, put_hook, wait_state

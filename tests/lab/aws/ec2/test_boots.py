@@ -8,12 +8,12 @@ import pytest
 from agent.aws.ec2 import Ec2Cloud
 from agent.aws.session import Aws
 from agent.interfaces import Cloud
-from agent.lab.aws.foundation import IMAGE
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import REGION, LabSpec
 from agent.model.faults import Refused
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
+from lab.aws.foundation import IMAGE
+from lab.client import Instance, Lab
+from lab.spec import REGION, LabSpec
 from tests.kit.aws.moto_server import PATIENT, use_endpoint
 from tests.kit.lab.fixtures import STAND_IN
 from tests.kit.lab.harness import role_keys, running_lab, stays, wait_until

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.aws.ec2.launch_volumes import DATA
-from agent.lab.aws.ec2.volume_folders import VolumeFolders
-from agent.lab.aws.foundation import client
-from agent.lab.client import Instance, Lab
+from lab.aws.ec2.launch_volumes import DATA
+from lab.aws.ec2.volume_folders import VolumeFolders
+from lab.aws.foundation import client
+from lab.client import Instance, Lab
 from tests.kit.lab.fixtures import STAND_IN, MakeLab
 from tests.kit.lab.harness import role_keys, wait_until
 from tests.lab.command_line import run_lab

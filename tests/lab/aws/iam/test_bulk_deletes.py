@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.spec import LabSpec
+from lab.spec import LabSpec
 from tests.kit.lab.harness import running_lab
 
 pytestmark = pytest.mark.lab

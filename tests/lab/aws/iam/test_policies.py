@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab.aws.ec2.user_data import settings_in
-from agent.lab.aws.iam.policies import PRINCIPAL, Request, allowed, denied, role_arn
+from lab.aws.ec2.user_data import settings_in
+from lab.aws.iam.policies import PRINCIPAL, Request, allowed, denied, role_arn
 
 ON_A = {"Effect": "Allow", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::b/a/*"}
 PUT = Request("s3:PutObject", "arn:aws:s3:::b/a/x/y", {"s3:if-none-match": ["*"]})

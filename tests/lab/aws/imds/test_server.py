@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from agent.lab.aws.foundation import client
-from agent.lab.client import Instance, Lab
-from agent.lab.spec import ROLE
+from lab.aws.foundation import client
+from lab.client import Instance, Lab
+from lab.spec import ROLE
 from tests.kit.lab.harness import TTL, ask_imds, read_imds, role_keys, wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]

@@ -1,1 +1,0 @@
-"""Makes moto as strict and as slow as AWS, for each of `agent.lab.refusals` that is switched on."""
