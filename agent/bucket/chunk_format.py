@@ -11,11 +11,14 @@ it without the entries. And `zstd -d` unpacks the entries of a chunk, because it
 """
 
 import struct
+from compression import zstd
 
 import google_crc32c
-import zstandard
 
+from agent.bucket import zstd_frames
 from agent.model.bucket.log_archive import Chunk, ChunkHeader
+from agent.model.faults import Unavailable
+from agent.model.known import UnknownReason
 from agent.model.limits import CHUNK
 
 MAGIC = 0x184D2A5E  # one of the numbers that mark a skippable frame in zstd
@@ -35,7 +38,7 @@ def encode(chunk: Chunk) -> bytes:
     plain = b"".join(parts)
 
     header = chunk.header.to_json().encode()
-    packed = zstandard.ZstdCompressor(level=1).compress(plain)
+    packed = zstd.compress(plain, level=1)
     # `decode` applies this limit to the unpacked entries and to the stored object, so both must fit.
     CHUNK.check(max(len(plain), HEADER_BYTES + len(packed)))
 
@@ -49,23 +52,23 @@ def decode_header(stored: bytes) -> ChunkHeader:
 
 
 def decode(stored: bytes) -> Chunk:
-    """Return the chunk. Raise ValueError if it is damaged."""
+    """Return the chunk. Raise ValueError if it is damaged, or `Unavailable` if memory ran out."""
     CHUNK.check(len(stored))
     header, checksum, packed = _split(stored)
     if google_crc32c.value(packed) != checksum:
         raise ValueError("its entries do not match their checksum")
 
     try:
-        # Check the size that the frame declares before unpacking it, so that no chunk can fill the memory.
-        # `max_output_size` covers a frame that declares no size.
-        CHUNK.check(zstandard.frame_content_size(packed))
-        plain = zstandard.ZstdDecompressor().decompress(packed, max_output_size=CHUNK.most)
+        plain = _unpacked(packed)
         entries, offset = [], 0
         while offset < len(plain):
             begin = offset + LENGTH.size
             offset = begin + LENGTH.unpack_from(plain, offset)[0]
             entries.append(plain[begin:offset])
-    except (zstandard.ZstdError, struct.error) as error:
+    except (zstd.ZstdError, EOFError, struct.error) as error:
+        # A lack of memory is no proof of damage, and a damaged chunk would end a replay early.
+        if zstd_frames.lacks_memory(error):
+            raise Unavailable(UnknownReason.OURS, f"chunk {header.number} of the log archive: {error}") from error
         raise ValueError(f"it cannot be unpacked ({error})") from error
 
     # The last entry must end where the data ends, and there must be one entry for each raft index from the header's
@@ -74,6 +77,19 @@ def decode(stored: bytes) -> Chunk:
         raise ValueError("it does not have the entries that its header names")
 
     return Chunk(header, entries)
+
+
+def _unpacked(frame: bytes) -> bytes:
+    """Return the content of a zstd frame. Raise ValueError if it is over the limit, so that it cannot fill memory."""
+    CHUNK.check(zstd.get_frame_info(frame).decompressed_size or 0)
+
+    # A frame need not declare its size. One byte more than the limit shows that it is too large.
+    unpacker = zstd.ZstdDecompressor()
+    plain = unpacker.decompress(frame, max_length=CHUNK.most + 1)
+    CHUNK.check(len(plain))
+    if not unpacker.eof:
+        raise EOFError("its frame is cut short")
+    return plain
 
 
 def _split(stored: bytes) -> tuple[ChunkHeader, int, bytes]:

@@ -16,15 +16,15 @@ import gzip
 import os
 import zlib
 from collections.abc import Callable, Iterator
+from compression import zstd
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from io import BufferedReader
 from pathlib import Path
 from typing import IO, Any, cast
 
-import zstandard
-
 from agent.aws.read_ahead import ReadAhead
+from agent.bucket import zstd_frames
 from agent.bucket.snapshot_stream import OnBytes, Uploaded
 from agent.etcd.files.snapshot_digest import SECTOR, TRAILER_BYTES, SnapshotDigest
 from agent.model.commands import advised
@@ -34,9 +34,8 @@ from agent.model.limits import ZSTD_WINDOW
 from agent.system import durable_files
 
 PIECE_BYTES = 1 << 20
-ZSTD = b"\x28\xb5\x2f\xfd"  # the first bytes of each format
-GZIP = b"\x1f\x8b"
-ZSTD_HEADER_BYTES = 18  # at most
+GZIP = b"\x1f\x8b"  # the first bytes of that format
+ZSTD_OPTIONS: dict[int, int] = {zstd.DecompressionParameter.window_log_max: ZSTD_WINDOW.most.bit_length() - 1}
 FILE_HINT = "copy the file again, or use another one"
 
 
@@ -51,18 +50,14 @@ class InvalidSnapshot(Unusable):
 
 def unpacked(source: ReadAhead | BufferedReader, what: str, hint: str = "") -> Iterator[bytes]:
     """Decompress a zstd stream into pieces of at most 1 MiB. Raise `Unusable` if it is not valid zstd."""
-    unpacker = zstandard.ZstdDecompressor(max_window_size=ZSTD_WINDOW.most)
-    with (
-        _refusing_corrupt_data(what, hint),
-        unpacker.stream_reader(cast(IO[bytes], source), read_across_frames=True) as plain,
-    ):
+    with _refusing_corrupt_data(what, hint), zstd.ZstdFile(cast(IO[bytes], source), options=ZSTD_OPTIONS) as plain:
         yield from _pieces(plain)
 
 
 def unpacked_by_magic(source: ReadAhead | BufferedReader, what: str) -> Iterator[bytes]:
     """Decompress an operator's file, which may be zstd, gzip or uncompressed. The first bytes determine the format."""
-    first = source.peek(ZSTD_HEADER_BYTES)
-    if first.startswith(ZSTD):
+    first = source.peek(zstd_frames.HEADER_BYTES)
+    if first.startswith(zstd_frames.MAGIC):
         _refuse_long_window(first, what)
         yield from unpacked(source, what, FILE_HINT)
     elif first.startswith(GZIP):
@@ -78,7 +73,7 @@ def unpacked_by_magic(source: ReadAhead | BufferedReader, what: str) -> Iterator
 def _refuse_long_window(header: bytes, what: str) -> None:
     """Refuse an intact file from `zstd --long`. Unpacking it could take 2 GiB of memory from an etcd beside it."""
     with _refusing_corrupt_data(what, FILE_HINT):
-        window_bytes = zstandard.get_frame_parameters(header).window_size
+        window_bytes = zstd_frames.window_bytes(header)
     if window_bytes > ZSTD_WINDOW.most:
         hint = "unpack it with `zstd -d --long=31`, and name the result"
         raise Refused(f"{what} is {ZSTD_WINDOW.exceeded()}: {hint}", UnknownReason.MALFORMED)
@@ -89,9 +84,9 @@ def _refusing_corrupt_data(what: str, hint: str) -> Iterator[None]:
     """Turn an error of decompression into `Unusable`, or into `Unavailable` if memory ran out."""
     try:
         yield
-    except (zstandard.ZstdError, gzip.BadGzipFile, zlib.error, EOFError) as error:
+    except (zstd.ZstdError, gzip.BadGzipFile, zlib.error, EOFError) as error:
         # A lack of memory is no proof of bad data, and must not get the snapshot marked as bad.
-        if "not enough memory" in str(error):
+        if zstd_frames.lacks_memory(error):
             raise Unavailable(UnknownReason.OURS, f"{what}: {error}") from error
         raise InvalidSnapshot(what, f"it cannot be unpacked ({error})", hint) from error
 

@@ -9,9 +9,8 @@ import base64
 import zlib
 from collections import deque
 from collections.abc import Callable, Iterable
+from compression.zstd import CompressionParameter, ZstdCompressor
 from dataclasses import dataclass
-
-import zstandard
 
 from agent.etcd.files.snapshot_digest import SnapshotDigest
 from agent.model.faults import CallError, Unavailable, Unusable
@@ -75,6 +74,18 @@ def _truncated(size_bytes: int) -> CallError:
     return Unavailable(UnknownReason.FAILED, f"the snapshot's stream broke off after {size_bytes} bytes")
 
 
+def _new_compressor(threads: int) -> ZstdCompressor:
+    # Python uses the libzstd of its build. One without threads, as a laptop may have, refuses any number but 0.
+    _, most_threads = CompressionParameter.nb_workers.bounds()
+    return ZstdCompressor(
+        options={
+            CompressionParameter.compression_level: LEVEL,
+            CompressionParameter.checksum_flag: True,
+            CompressionParameter.nb_workers: min(threads, most_threads),
+        }
+    )
+
+
 class CompressedSnapshot:
     """A snapshot's pieces as a readable zstd file. Not seekable, and read by one thread.
 
@@ -94,7 +105,7 @@ class CompressedSnapshot:
         self._blobs = iter(blobs)
         self._on_bytes = on_bytes
         self._cut_short = cut_short
-        self._compressor = zstandard.ZstdCompressor(level=LEVEL, write_checksum=True, threads=threads).compressobj()
+        self._compressor = _new_compressor(threads)
 
         self._ready: deque[bytes] = deque()  # compressed, and not yet read
         self._ready_bytes = 0

@@ -3,10 +3,10 @@
 import itertools
 import random
 from collections.abc import Iterator
+from compression import zstd
 from dataclasses import replace
 
 import pytest
-import zstandard
 
 from agent.aws.objects import Objects
 from agent.bucket import chunk_format
@@ -56,7 +56,7 @@ def numbered(number: int) -> Chunk:
 def test_a_stored_chunk_opens_and_zstd_unpacks_it() -> None:
     for stored in (STORED, chunk_format.encode(CHUNK)):
         assert chunk_format.decode(stored) == CHUNK
-        assert b"entry 9" in zstandard.ZstdDecompressor().stream_reader(stored, read_across_frames=True).read()
+        assert b"entry 9" in zstd.decompress(stored)
 
 
 def test_every_flipped_bit_and_every_cut_is_noticed() -> None:

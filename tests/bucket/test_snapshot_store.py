@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from compression import zstd
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
@@ -16,7 +17,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import zstandard
 from boto3.s3.transfer import TransferConfig
 
 from agent.aws.errors import AlreadyExists
@@ -103,7 +103,7 @@ def test_a_round_trip_through_plain_zstd(store: SnapshotStore, folder: Folder, d
     assert (folder.keys(), folder.unfinished_uploads()) == ([NAME.data_key], 0)
     stored = folder.read(NAME.data_key)
     assert sent == Uploaded(len(snapshot), sha256(database).hexdigest(), len(stored))
-    assert zstandard.ZstdDecompressor().decompressobj().decompress(stored) == snapshot
+    assert zstd.decompress(stored) == snapshot
     store.commit(manifest(sent))
     target.with_suffix(".db.partial").write_bytes(bytes(MIB))  # left by a killed agent
     store.fetch(manifest(sent), target, down.append)
@@ -335,7 +335,7 @@ def flipped(data: bytes, at: int) -> bytes:
 
 def packed(snapshot: bytes, size: int = 0) -> bytes:
     """Compress, and pad to `size` with a skippable frame (RFC 8878)."""
-    frame = zstandard.ZstdCompressor(level=1).compress(snapshot)
+    frame = zstd.compress(snapshot, level=1)
     left = size - len(frame) - 8
     return frame if left < 0 else frame + b"\x50\x2a\x4d\x18" + left.to_bytes(4, "little") + bytes(left)
 
@@ -454,7 +454,7 @@ NO_SNAPSHOTS = {
     "a wrong digest": (DATABASE + sha256(b"").digest(), "etcd's trailing sha256 does not match"),
     "empty": (b"", "it is empty"),
     "half a gzip": (gzip.compress(with_trailer(DATABASE), 1)[:-5000], "cannot be unpacked"),
-    "half a zstd": (packed(with_trailer(DATABASE))[:-5000], "do not end in etcd's digest|cannot be unpacked"),
+    "half a zstd": (packed(with_trailer(DATABASE))[:-5000], "cannot be unpacked"),
     "gzip of something else": (gzip.compress(b"hello"), "it is no snapshot of etcd"),
 }
 

@@ -1,6 +1,7 @@
 """On the production setup, under a load like Kubernetes', restore tests compare keys and scan no member."""
 
 import re
+from compression import zstd
 from dataclasses import replace
 from datetime import timedelta
 from hashlib import sha256
@@ -8,7 +9,6 @@ from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
-import zstandard
 
 from agent.bucket import chunk_format
 from agent.model.bucket.log_archive import Chunk
@@ -77,7 +77,7 @@ def forged(bucket: ClusterBucket, of: Manifest, fault: str, folder: Path) -> Man
     (folder / "sound.db").write_bytes(bucket.database(of))
     database = rewritten(folder / "sound.db", folder / "forged.db", FAULTS[fault]).read_bytes()
     digest = sha256(database)
-    stored = zstandard.compress(database + digest.digest())
+    stored = zstd.compress(database + digest.digest())
     name = replace(of.name, taken_at=of.name.taken_at - timedelta(seconds=1 + list(FAULTS).index(fault)))
     sizes = {"size_bytes": len(database) + digest.digest_size, "stored_bytes": len(stored)}
     return bucket.forge(of, name, stored, sha256=digest.hexdigest(), **sizes)

@@ -11,6 +11,7 @@ import tarfile
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator
+from compression import zstd
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from itertools import count
@@ -19,7 +20,6 @@ from types import SimpleNamespace
 from urllib.request import Request, urlopen
 
 import pytest
-import zstandard
 
 from agent.cli.recover.opened import OpenedSource
 from agent.cli.recover.plan import conversion
@@ -316,7 +316,7 @@ def test_a_bare_database_is_a_source(desk: Desk, data: Path) -> None:
     assert desk.keys_after_recovery(data / DB) == WRITTEN
 
 
-@pytest.mark.parametrize("pack", [bytes, gzip.compress, zstandard.compress], ids=["plain", "gzip", "zstd"])
+@pytest.mark.parametrize("pack", [bytes, gzip.compress, zstd.compress], ids=["plain", "gzip", "zstd"])
 def test_a_snapshot_file_needs_no_etcd(
     pack: Callable[[bytes], bytes], desk: Desk, saved: bytes, tmp_path: Path
 ) -> None:
@@ -335,8 +335,7 @@ def test_a_bare_database_in_s3_is_a_source(desk: Desk, data: Path, monkeypatch: 
 
 
 def with_long_window(saved: bytes) -> bytes:
-    parameters = zstandard.ZstdCompressionParameters(window_log=28)
-    packer = zstandard.ZstdCompressor(compression_params=parameters).compressobj()
+    packer = zstd.ZstdCompressor(options={zstd.CompressionParameter.window_log: 28})
     return packer.compress(saved) + packer.flush()
 
 
@@ -347,7 +346,7 @@ BAD_FILES: dict[str, tuple[Callable[[bytes], bytes], str]] = {
     "cut in the digest": (lambda saved: saved[:-5], "does not match the digest"),
     "a changed value": (lambda saved: saved.replace(b"k7", b"k!"), "does not match the digest"),
     "a cut gzip": (lambda saved: gzip.compress(saved)[:-99], "cannot be unpacked.*copy the file again"),
-    "bad zstd": (lambda saved: zstandard.compress(saved)[:4] + b"\xff" * 99, "cannot be unpacked.*copy the file again"),
+    "bad zstd": (lambda saved: zstd.compress(saved)[:4] + b"\xff" * 99, "cannot be unpacked.*copy the file again"),
     "zstd --long": (with_long_window, "unpack it with `zstd -d --long=31`"),
     "xz": (lzma.compress, "is compressed with xz: run `xz -dc < /"),
     "bzip2": (bz2.compress, "is compressed with bzip2"),

@@ -4,12 +4,12 @@ Facts about a snapshot come from its bytes and its manifest, never from an agent
 """
 
 import base64
-import io
 import json
 import os
 import random
 import re
 from collections.abc import Iterator
+from compression import zstd
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -18,7 +18,6 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-import zstandard
 from botocore.exceptions import ClientError
 
 from agent.model.bucket.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
@@ -136,7 +135,7 @@ class ClusterBucket:
     def database(self, manifest: Manifest) -> bytes:
         """Return the database without its trailer, after checking it against the manifest and the trailer."""
         stored = self.body(manifest.name.data_key)
-        snapshot = zstandard.ZstdDecompressor().stream_reader(io.BytesIO(stored)).read()
+        snapshot = zstd.decompress(stored)
         database, trailer = snapshot[:-TRAILER_BYTES], snapshot[-TRAILER_BYTES:]
         assert len(stored) == manifest.stored_bytes
         assert len(snapshot) == manifest.size_bytes
@@ -170,7 +169,7 @@ class ClusterBucket:
         database, count = re.subn(rb"(?<=clusterVersion)3\.\d\.0", version.encode(), self.database(of))
         assert count
         digest = sha256(database)
-        stored = zstandard.compress(database + digest.digest())
+        stored = zstd.compress(database + digest.digest())
         return self.forge(of, name, stored, etcd_version=version, sha256=digest.hexdigest(), stored_bytes=len(stored))
 
     def remove(self, *names: SnapshotName) -> None:

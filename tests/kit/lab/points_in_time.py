@@ -6,12 +6,11 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable
+from compression import zstd
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
-
-import zstandard
 
 from lab.client import Lab
 from lab.etcd import members
@@ -120,7 +119,7 @@ def restored_hash(lab: Lab, manifest: Document, folder: Path, version: versions.
     stored = ClusterBucket(lab).body(f"{manifest['snapshot']}.db.zst")
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
-    (folder / "snapshot.db").write_bytes(zstandard.ZstdDecompressor().decompressobj().decompress(stored))
+    (folder / "snapshot.db").write_bytes(zstd.decompress(stored))
     address = f"127.{lab.endpoint.split('.')[1]}.9.9"  # in the lab's block, and in none of its subnets
     client, peer, data = f"http://{address}:2379", f"http://{address}:2380", f"--data-dir={folder / 'data'}"
     member = (data, f"--initial-cluster=default={peer}", f"--initial-advertise-peer-urls={peer}")

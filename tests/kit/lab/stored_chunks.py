@@ -3,11 +3,10 @@
 import json
 import struct
 from collections.abc import Iterable, Sequence
+from compression import zstd
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import pairwise
-
-import zstandard
 
 from lab.client import Lab
 from tests.kit.lab.evidence import Document
@@ -44,7 +43,7 @@ def read_chunk(lab: Lab, key: str) -> StoredChunk:
     bucket, prefix = root(lab)
     stored = lab.aws("s3").get_object(Bucket=bucket, Key=prefix + key)["Body"].read()
     header_end = 8 + struct.unpack_from("<I", stored, 4)[0]
-    header, plain = json.loads(stored[16:header_end]), zstandard.decompress(stored[header_end:])
+    header, plain = json.loads(stored[16:header_end]), zstd.decompress(stored[header_end:])
     found, at = [], 0
     while at < len(plain):
         found.append(_index(plain, at + 4))
