@@ -311,8 +311,8 @@ lock: ## resolve the dependencies anew (needs uv); lock files carry hashes and n
 
 .PHONY: proto
 proto: ## generate the messages of agent/etcd/wire.proto anew, in an environment of its own
-	@"$$($(FIND_PYTHON))" -m venv .cache/proto
-	@.cache/proto/bin/pip install --quiet grpcio-tools==1.62.3 mypy-protobuf==3.6.0 'setuptools<81'
+	@"$$($(FIND_PYTHON))" -m venv --clear .cache/proto
+	@.cache/proto/bin/pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r tools/proto.lock
 	@PATH=$(CURDIR)/.cache/proto/bin:$$PATH python -m grpc_tools.protoc -I. --python_out=. --mypy_out=. agent/etcd/wire.proto
 
 .PHONY: clean

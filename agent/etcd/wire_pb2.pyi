@@ -7,295 +7,335 @@ field numbers. They work with etcd 3.4 and 3.5 too, which leave newer fields uns
 The package is renamed on purpose: one process cannot load two files that define `etcdserverpb`, and
 python-etcd3 has one. Encoded messages carry no package name, and `agent.etcd.channels` sets the method paths itself.
 
-Regenerate after a change with `make proto`, which needs grpcio-tools==1.62.3 and mypy-protobuf==3.6.0 (their output
-imports on every protobuf from 4.25 to 7; the output of newer versions does not import on older ones):
-  python -m grpc_tools.protoc -I. --python_out=. --mypy_out=. agent/etcd/wire.proto
+After a change, run `make proto`. The generated module refuses a protobuf that is older than its generator, so
+pyproject.toml must require the version that the module names in its first lines.
 """
 
-import builtins
-import collections.abc
-import google.protobuf.descriptor
-import google.protobuf.internal.containers
-import google.protobuf.internal.enum_type_wrapper
-import google.protobuf.message
+from collections import abc as _abc
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+import builtins as _builtins
 import sys
-import typing
+import typing as _typing
 
-if sys.version_info >= (3, 10):
-    import typing as typing_extensions
+if sys.version_info >= (3, 11):
+    from typing import TypeAlias as _TypeAlias, Never as _Never
 else:
-    import typing_extensions
+    from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
-DESCRIPTOR: google.protobuf.descriptor.FileDescriptor
+DESCRIPTOR: _descriptor.FileDescriptor
 
-@typing.final
-class ResponseHeader(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class ResponseHeader(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
-    CLUSTER_ID_FIELD_NUMBER: builtins.int
-    MEMBER_ID_FIELD_NUMBER: builtins.int
-    REVISION_FIELD_NUMBER: builtins.int
-    RAFT_TERM_FIELD_NUMBER: builtins.int
-    cluster_id: builtins.int
-    member_id: builtins.int
-    revision: builtins.int
-    raft_term: builtins.int
+    CLUSTER_ID_FIELD_NUMBER: _builtins.int
+    MEMBER_ID_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    RAFT_TERM_FIELD_NUMBER: _builtins.int
+    cluster_id: _builtins.int
+    member_id: _builtins.int
+    revision: _builtins.int
+    raft_term: _builtins.int
     def __init__(
         self,
         *,
-        cluster_id: builtins.int = ...,
-        member_id: builtins.int = ...,
-        revision: builtins.int = ...,
-        raft_term: builtins.int = ...,
+        cluster_id: _builtins.int = ...,
+        member_id: _builtins.int = ...,
+        revision: _builtins.int = ...,
+        raft_term: _builtins.int = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["cluster_id", b"cluster_id", "member_id", b"member_id", "raft_term", b"raft_term", "revision", b"revision"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "member_id", b"member_id", "raft_term", b"raft_term", "revision", b"revision"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___ResponseHeader = ResponseHeader
+Global___ResponseHeader: _TypeAlias = ResponseHeader  # noqa: Y015
 
-@typing.final
-class Member(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class Member(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
-    ID_FIELD_NUMBER: builtins.int
-    NAME_FIELD_NUMBER: builtins.int
-    PEERURLS_FIELD_NUMBER: builtins.int
-    CLIENTURLS_FIELD_NUMBER: builtins.int
-    ISLEARNER_FIELD_NUMBER: builtins.int
-    ID: builtins.int
-    name: builtins.str
-    isLearner: builtins.bool
-    @property
-    def peerURLs(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
-    @property
-    def clientURLs(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    ID_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    PEERURLS_FIELD_NUMBER: _builtins.int
+    CLIENTURLS_FIELD_NUMBER: _builtins.int
+    ISLEARNER_FIELD_NUMBER: _builtins.int
+    ID: _builtins.int
+    name: _builtins.str
+    isLearner: _builtins.bool
+    @_builtins.property
+    def peerURLs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def clientURLs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
-        ID: builtins.int = ...,
-        name: builtins.str = ...,
-        peerURLs: collections.abc.Iterable[builtins.str] | None = ...,
-        clientURLs: collections.abc.Iterable[builtins.str] | None = ...,
-        isLearner: builtins.bool = ...,
+        ID: _builtins.int = ...,
+        name: _builtins.str = ...,
+        peerURLs: _abc.Iterable[_builtins.str] | None = ...,
+        clientURLs: _abc.Iterable[_builtins.str] | None = ...,
+        isLearner: _builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["ID", b"ID", "clientURLs", b"clientURLs", "isLearner", b"isLearner", "name", b"name", "peerURLs", b"peerURLs"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "clientURLs", b"clientURLs", "isLearner", b"isLearner", "name", b"name", "peerURLs", b"peerURLs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___Member = Member
+Global___Member: _TypeAlias = Member  # noqa: Y015
 
-@typing.final
-class MemberListRequest(google.protobuf.message.Message):
+@_typing.final
+class MemberListRequest(_message.Message):
     """etcdserverpb.Cluster"""
 
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    DESCRIPTOR: _descriptor.Descriptor
 
-    LINEARIZABLE_FIELD_NUMBER: builtins.int
-    linearizable: builtins.bool
+    LINEARIZABLE_FIELD_NUMBER: _builtins.int
+    linearizable: _builtins.bool
     """since etcd 3.5; 3.4 returns the list that the member has applied"""
     def __init__(
         self,
         *,
-        linearizable: builtins.bool = ...,
+        linearizable: _builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["linearizable", b"linearizable"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["linearizable", b"linearizable"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___MemberListRequest = MemberListRequest
+Global___MemberListRequest: _TypeAlias = MemberListRequest  # noqa: Y015
 
-@typing.final
-class MemberListResponse(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class MemberListResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
-    HEADER_FIELD_NUMBER: builtins.int
-    MEMBERS_FIELD_NUMBER: builtins.int
-    @property
-    def header(self) -> global___ResponseHeader: ...
-    @property
-    def members(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Member]: ...
+    HEADER_FIELD_NUMBER: _builtins.int
+    MEMBERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> Global___ResponseHeader: ...
+    @_builtins.property
+    def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
     def __init__(
         self,
         *,
-        header: global___ResponseHeader | None = ...,
-        members: collections.abc.Iterable[global___Member] | None = ...,
+        header: Global___ResponseHeader | None = ...,
+        members: _abc.Iterable[Global___Member] | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["header", b"header"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["header", b"header", "members", b"members"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "members", b"members"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___MemberListResponse = MemberListResponse
+Global___MemberListResponse: _TypeAlias = MemberListResponse  # noqa: Y015
 
-@typing.final
-class MemberAddRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class MemberAddRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
-    PEERURLS_FIELD_NUMBER: builtins.int
-    ISLEARNER_FIELD_NUMBER: builtins.int
-    isLearner: builtins.bool
-    @property
-    def peerURLs(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    PEERURLS_FIELD_NUMBER: _builtins.int
+    ISLEARNER_FIELD_NUMBER: _builtins.int
+    isLearner: _builtins.bool
+    @_builtins.property
+    def peerURLs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
-        peerURLs: collections.abc.Iterable[builtins.str] | None = ...,
-        isLearner: builtins.bool = ...,
+        peerURLs: _abc.Iterable[_builtins.str] | None = ...,
+        isLearner: _builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["isLearner", b"isLearner", "peerURLs", b"peerURLs"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["isLearner", b"isLearner", "peerURLs", b"peerURLs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___MemberAddRequest = MemberAddRequest
+Global___MemberAddRequest: _TypeAlias = MemberAddRequest  # noqa: Y015
 
-@typing.final
-class MemberAddResponse(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class MemberAddResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
-    HEADER_FIELD_NUMBER: builtins.int
-    MEMBER_FIELD_NUMBER: builtins.int
-    MEMBERS_FIELD_NUMBER: builtins.int
-    @property
-    def header(self) -> global___ResponseHeader: ...
-    @property
-    def member(self) -> global___Member: ...
-    @property
-    def members(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Member]: ...
+    HEADER_FIELD_NUMBER: _builtins.int
+    MEMBER_FIELD_NUMBER: _builtins.int
+    MEMBERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> Global___ResponseHeader: ...
+    @_builtins.property
+    def member(self) -> Global___Member: ...
+    @_builtins.property
+    def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
     def __init__(
         self,
         *,
-        header: global___ResponseHeader | None = ...,
-        member: global___Member | None = ...,
-        members: collections.abc.Iterable[global___Member] | None = ...,
+        header: Global___ResponseHeader | None = ...,
+        member: Global___Member | None = ...,
+        members: _abc.Iterable[Global___Member] | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["header", b"header", "member", b"member"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["header", b"header", "member", b"member", "members", b"members"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "member", b"member"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "member", b"member", "members", b"members"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___MemberAddResponse = MemberAddResponse
+Global___MemberAddResponse: _TypeAlias = MemberAddResponse  # noqa: Y015
 
-@typing.final
-class MemberPromoteRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class MemberPromoteRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
-    ID_FIELD_NUMBER: builtins.int
-    ID: builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    ID: _builtins.int
     def __init__(
         self,
         *,
-        ID: builtins.int = ...,
+        ID: _builtins.int = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["ID", b"ID"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___MemberPromoteRequest = MemberPromoteRequest
+Global___MemberPromoteRequest: _TypeAlias = MemberPromoteRequest  # noqa: Y015
 
-@typing.final
-class MemberPromoteResponse(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class MemberPromoteResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
-    HEADER_FIELD_NUMBER: builtins.int
-    MEMBERS_FIELD_NUMBER: builtins.int
-    @property
-    def header(self) -> global___ResponseHeader: ...
-    @property
-    def members(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Member]: ...
+    HEADER_FIELD_NUMBER: _builtins.int
+    MEMBERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> Global___ResponseHeader: ...
+    @_builtins.property
+    def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
     def __init__(
         self,
         *,
-        header: global___ResponseHeader | None = ...,
-        members: collections.abc.Iterable[global___Member] | None = ...,
+        header: Global___ResponseHeader | None = ...,
+        members: _abc.Iterable[Global___Member] | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["header", b"header"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["header", b"header", "members", b"members"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "members", b"members"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___MemberPromoteResponse = MemberPromoteResponse
+Global___MemberPromoteResponse: _TypeAlias = MemberPromoteResponse  # noqa: Y015
 
-@typing.final
-class StatusRequest(google.protobuf.message.Message):
+@_typing.final
+class StatusRequest(_message.Message):
     """etcdserverpb.Maintenance"""
 
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    DESCRIPTOR: _descriptor.Descriptor
 
     def __init__(
         self,
     ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___StatusRequest = StatusRequest
+Global___StatusRequest: _TypeAlias = StatusRequest  # noqa: Y015
 
-@typing.final
-class StatusResponse(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class StatusResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
-    HEADER_FIELD_NUMBER: builtins.int
-    VERSION_FIELD_NUMBER: builtins.int
-    DBSIZE_FIELD_NUMBER: builtins.int
-    LEADER_FIELD_NUMBER: builtins.int
-    RAFTINDEX_FIELD_NUMBER: builtins.int
-    RAFTTERM_FIELD_NUMBER: builtins.int
-    RAFTAPPLIEDINDEX_FIELD_NUMBER: builtins.int
-    ERRORS_FIELD_NUMBER: builtins.int
-    DBSIZEINUSE_FIELD_NUMBER: builtins.int
-    ISLEARNER_FIELD_NUMBER: builtins.int
-    STORAGEVERSION_FIELD_NUMBER: builtins.int
-    DOWNGRADEINFO_FIELD_NUMBER: builtins.int
-    version: builtins.str
-    dbSize: builtins.int
-    leader: builtins.int
-    raftIndex: builtins.int
+    HEADER_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    DBSIZE_FIELD_NUMBER: _builtins.int
+    LEADER_FIELD_NUMBER: _builtins.int
+    RAFTINDEX_FIELD_NUMBER: _builtins.int
+    RAFTTERM_FIELD_NUMBER: _builtins.int
+    RAFTAPPLIEDINDEX_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    DBSIZEINUSE_FIELD_NUMBER: _builtins.int
+    ISLEARNER_FIELD_NUMBER: _builtins.int
+    STORAGEVERSION_FIELD_NUMBER: _builtins.int
+    DOWNGRADEINFO_FIELD_NUMBER: _builtins.int
+    version: _builtins.str
+    dbSize: _builtins.int
+    leader: _builtins.int
+    raftIndex: _builtins.int
     """committed"""
-    raftTerm: builtins.int
-    raftAppliedIndex: builtins.int
-    dbSizeInUse: builtins.int
-    isLearner: builtins.bool
-    storageVersion: builtins.str
+    raftTerm: _builtins.int
+    raftAppliedIndex: _builtins.int
+    dbSizeInUse: _builtins.int
+    isLearner: _builtins.bool
+    storageVersion: _builtins.str
     """since etcd 3.6"""
-    @property
-    def header(self) -> global___ResponseHeader: ...
-    @property
-    def errors(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
-    @property
-    def downgradeInfo(self) -> global___DowngradeInfo:
+    @_builtins.property
+    def header(self) -> Global___ResponseHeader: ...
+    @_builtins.property
+    def errors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def downgradeInfo(self) -> Global___DowngradeInfo:
         """since etcd 3.6"""
 
     def __init__(
         self,
         *,
-        header: global___ResponseHeader | None = ...,
-        version: builtins.str = ...,
-        dbSize: builtins.int = ...,
-        leader: builtins.int = ...,
-        raftIndex: builtins.int = ...,
-        raftTerm: builtins.int = ...,
-        raftAppliedIndex: builtins.int = ...,
-        errors: collections.abc.Iterable[builtins.str] | None = ...,
-        dbSizeInUse: builtins.int = ...,
-        isLearner: builtins.bool = ...,
-        storageVersion: builtins.str = ...,
-        downgradeInfo: global___DowngradeInfo | None = ...,
+        header: Global___ResponseHeader | None = ...,
+        version: _builtins.str = ...,
+        dbSize: _builtins.int = ...,
+        leader: _builtins.int = ...,
+        raftIndex: _builtins.int = ...,
+        raftTerm: _builtins.int = ...,
+        raftAppliedIndex: _builtins.int = ...,
+        errors: _abc.Iterable[_builtins.str] | None = ...,
+        dbSizeInUse: _builtins.int = ...,
+        isLearner: _builtins.bool = ...,
+        storageVersion: _builtins.str = ...,
+        downgradeInfo: Global___DowngradeInfo | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["downgradeInfo", b"downgradeInfo", "header", b"header"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["dbSize", b"dbSize", "dbSizeInUse", b"dbSizeInUse", "downgradeInfo", b"downgradeInfo", "errors", b"errors", "header", b"header", "isLearner", b"isLearner", "leader", b"leader", "raftAppliedIndex", b"raftAppliedIndex", "raftIndex", b"raftIndex", "raftTerm", b"raftTerm", "storageVersion", b"storageVersion", "version", b"version"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["downgradeInfo", b"downgradeInfo", "header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dbSize", b"dbSize", "dbSizeInUse", b"dbSizeInUse", "downgradeInfo", b"downgradeInfo", "errors", b"errors", "header", b"header", "isLearner", b"isLearner", "leader", b"leader", "raftAppliedIndex", b"raftAppliedIndex", "raftIndex", b"raftIndex", "raftTerm", b"raftTerm", "storageVersion", b"storageVersion", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___StatusResponse = StatusResponse
+Global___StatusResponse: _TypeAlias = StatusResponse  # noqa: Y015
 
-@typing.final
-class DowngradeInfo(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class DowngradeInfo(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
-    ENABLED_FIELD_NUMBER: builtins.int
-    TARGETVERSION_FIELD_NUMBER: builtins.int
-    enabled: builtins.bool
-    targetVersion: builtins.str
+    ENABLED_FIELD_NUMBER: _builtins.int
+    TARGETVERSION_FIELD_NUMBER: _builtins.int
+    enabled: _builtins.bool
+    targetVersion: _builtins.str
     def __init__(
         self,
         *,
-        enabled: builtins.bool = ...,
-        targetVersion: builtins.str = ...,
+        enabled: _builtins.bool = ...,
+        targetVersion: _builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["enabled", b"enabled", "targetVersion", b"targetVersion"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["enabled", b"enabled", "targetVersion", b"targetVersion"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___DowngradeInfo = DowngradeInfo
+Global___DowngradeInfo: _TypeAlias = DowngradeInfo  # noqa: Y015
 
-@typing.final
-class DowngradeRequest(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class DowngradeRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
     class _DowngradeAction:
-        ValueType = typing.NewType("ValueType", builtins.int)
-        V: typing_extensions.TypeAlias = ValueType
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
 
-    class _DowngradeActionEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[DowngradeRequest._DowngradeAction.ValueType], builtins.type):
-        DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    class _DowngradeActionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[DowngradeRequest._DowngradeAction.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
         VALIDATE: DowngradeRequest._DowngradeAction.ValueType  # 0
         ENABLE: DowngradeRequest._DowngradeAction.ValueType  # 1
         CANCEL: DowngradeRequest._DowngradeAction.ValueType  # 2
@@ -305,33 +345,40 @@ class DowngradeRequest(google.protobuf.message.Message):
     ENABLE: DowngradeRequest.DowngradeAction.ValueType  # 1
     CANCEL: DowngradeRequest.DowngradeAction.ValueType  # 2
 
-    ACTION_FIELD_NUMBER: builtins.int
-    VERSION_FIELD_NUMBER: builtins.int
-    action: global___DowngradeRequest.DowngradeAction.ValueType
-    version: builtins.str
+    ACTION_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    action: Global___DowngradeRequest.DowngradeAction.ValueType
+    version: _builtins.str
     def __init__(
         self,
         *,
-        action: global___DowngradeRequest.DowngradeAction.ValueType = ...,
-        version: builtins.str = ...,
+        action: Global___DowngradeRequest.DowngradeAction.ValueType = ...,
+        version: _builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["action", b"action", "version", b"version"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___DowngradeRequest = DowngradeRequest
+Global___DowngradeRequest: _TypeAlias = DowngradeRequest  # noqa: Y015
 
-@typing.final
-class DowngradeResponse(google.protobuf.message.Message):
-    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+@_typing.final
+class DowngradeResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
 
-    HEADER_FIELD_NUMBER: builtins.int
-    @property
-    def header(self) -> global___ResponseHeader: ...
+    HEADER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> Global___ResponseHeader: ...
     def __init__(
         self,
         *,
-        header: global___ResponseHeader | None = ...,
+        header: Global___ResponseHeader | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["header", b"header"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["header", b"header"]) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-global___DowngradeResponse = DowngradeResponse
+Global___DowngradeResponse: _TypeAlias = DowngradeResponse  # noqa: Y015

@@ -19,7 +19,7 @@ def pinned(lock: str) -> dict[str, str]:
     return dict(re.findall(r"^([a-z0-9][a-z0-9._-]*)==(\S+)", (ROOT / lock).read_text(), re.MULTILINE))
 
 
-@pytest.mark.parametrize("lock", [*LOCKS, "packer/package/tools.lock"])
+@pytest.mark.parametrize("lock", [*LOCKS, "tools/proto.lock", "packer/package/tools.lock"])
 def test_locks_name_no_host_and_hash_everything(lock: str) -> None:
     text = (ROOT / lock).read_text()
     assert "://" not in text
@@ -35,7 +35,11 @@ def test_the_locks_agree_with_each_other_and_pyproject() -> None:
     for wanted in project["dependencies"]:
         assert re.match(r"[a-z0-9-]+", wanted)[0] in runtime  # type: ignore[index]
     assert runtime["etcd3"] == "0.12.0"
-    assert tuple(map(int, pinned(LOCKS[0])["protobuf"].split("."))) >= (6, 33, 5)
+
+
+def test_the_oldest_allowed_protobuf_runs_the_generated_messages() -> None:
+    (needed,) = re.findall(r"Protobuf Python Version: (\S+)", (ROOT / "agent/etcd/wire_pb2.py").read_text())
+    assert f'"protobuf>={needed},' in (ROOT / "pyproject.toml").read_text(), "raise it in pyproject.toml"
 
 
 def test_the_oldest_allowed_boto3_is_the_tested_one() -> None:
