@@ -23,7 +23,8 @@ PAGES = sorted(
 FILE = re.compile(r"`((?:\w+/)*[a-z_0-9]+\.py)(?:::\w+)?`")
 FOLDER = re.compile(r"`((?:agent|lab|tests|tools)/(?:[a-z_0-9]+/)*)`")
 DOTTED = re.compile(r"`((?:agent|lab|tests|tools)(?:\.\w+)+)`")
-NO_MODULES = ("agent.log", "agent.key", "agent.crt", "lab.json")  # files that look like modules
+NO_MODULES = ("agent.log", "agent.key", "agent.crt", "lab.json", "lab.example.internal", "lab.tls")
+"""Files, a host name and an attribute that look like modules."""
 
 
 @cache

@@ -99,7 +99,7 @@ def test_a_change_must_match_exactly_one_place() -> None:
     ("change", "error"),
     [
         (returns("no_such_function", "None"), "agent/ does not define no_such_function"),
-        (returns("main", "None"), "main is ambiguous"),
+        (returns("add_arguments", "None"), "add_arguments is ambiguous"),
         (returns("act", "no_such_name"), r"does not define \['no_such_name'\]"),
     ],
 )
