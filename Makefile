@@ -213,7 +213,7 @@ arm64: setup ## the arm64 package and etcd under qemu: a mixed cluster, a refres
 	@LAB_ENFORCES_IAM=1 $(PYTEST) --suite=$@ $(CHOSEN) tests/arm64
 
 .PHONY: packages
-packages: ## .deb, .rpm and etcd for each distribution and processor, into dist/packages (PACKAGES='--target debian13 --arch amd64' ETCD_LINE=3.6)
+packages: ## .deb, .rpm and etcd for each processor, into dist/packages (PACKAGES='--target deb --arch amd64' ETCD_LINE=3.6)
 	@packer/package/build $(ETCD_LINE:%=--etcd %) $(PACKAGES)
 
 TAG :=
@@ -226,10 +226,11 @@ release: ## wheel, sdist, packages, SBOMs, etcd and SHA256SUMS, into dist/releas
 stored-data: etcd setup ## run a release in the lab, and save what it stores as the tests' fixtures (RELEASE=X.Y.Z; needs root)
 	@$(BIN)/python -m tools.stored_data --jobs $(JOBS) $(RELEASE)
 
-# Each Debian has a folder. Its tree holds what is on any instance; the tests copy it. Only they run without a network.
+# Each Debian has a folder. Its tree holds what the package depends on, and so no Python; the tests copy it.
+# Only they run without a network.
 DELIVERY := .cache/delivery
 DELIVERY_ARCH = $(shell dpkg --print-architecture)
-TREE := systemd,systemd-sysv,dbus,polkitd,python3,iproute2,procps,ca-certificates
+TREE := systemd,systemd-sysv,dbus,polkitd,iproute2,procps,ca-certificates,tzdata,libsqlite3-0
 # Only the night's tests compare builds and images with each other.
 COMPARES = $(findstring night,$(TIERS))
 
@@ -240,23 +241,21 @@ delivery: setup ## the built packages and images on a booted Debian 13 and 12 (n
 	@$(MAKE) awscli
 	@[ -x $(DELIVERY)/packer/usr/bin/packer ] || { mkdir -p $(DELIVERY) && cd $(DELIVERY) && \
 		apt-get -q -o APT::Sandbox::User=root download packer >/dev/null && dpkg -x packer_*.deb packer && rm packer_*.deb; }
+	@for into in $(DELIVERY)/packages/one $(if $(COMPARES),$(DELIVERY)/packages/two); do rm -rf $$into; \
+		packer/package/build --target deb --arch $(DELIVERY_ARCH) --etcd $(ETCD_LINE) --into $$into; done
 	@$(MAKE) delivery-image TARGET=debian13 CODENAME=trixie
 	@$(MAKE) delivery-image TARGET=debian12 CODENAME=bookworm
 	@$(BIN)/python -m tests.delivery.released_etcd
-	@rm -rf $(DELIVERY)/ubuntu
-	@packer/package/build --target ubuntu24.04 --target ubuntu26.04 --arch $(DELIVERY_ARCH) --into $(DELIVERY)/ubuntu
-	@$(if $(COMPARES),$(BIN)/python -m tests.delivery.other_builds $(DELIVERY)/debian12 $(DELIVERY_ARCH))
+	@$(if $(COMPARES),$(BIN)/python -m tests.delivery.other_builds $(DELIVERY_ARCH))
 	@unshare --net sh -ec 'ip link set lo up; exec "$$@"' sh $(PYTEST) --suite=$@ $(CHOSEN) tests/delivery -k '$(ONLY)'
 
 OF_TARGET = $(DELIVERY)/$(TARGET)
 
 .PHONY: delivery-image
-delivery-image: ## one Debian's tree, package and image; `make delivery` calls it (TARGET=debian13 CODENAME=trixie)
-	@[ -d $(OF_TARGET)/tree ] || { mkdir -p $(OF_TARGET) && rm -rf $(OF_TARGET)/tree.new && \
-		mmdebstrap --quiet --variant=minbase --include=$(TREE) $(CODENAME) $(OF_TARGET)/tree.new && \
-		mv $(OF_TARGET)/tree.new $(OF_TARGET)/tree; }
-	@for into in one $(if $(COMPARES),two); do rm -rf $(OF_TARGET)/$$into; \
-		packer/package/build --target $(TARGET) --arch $(DELIVERY_ARCH) --etcd $(ETCD_LINE) --into $(OF_TARGET)/$$into; done
+delivery-image: ## one Debian's tree and image; `make delivery` calls it (TARGET=debian13 CODENAME=trixie)
+	@[ "$$(cat $(OF_TARGET)/tree.packages 2>/dev/null)" = $(TREE) ] || { mkdir -p $(OF_TARGET) && rm -rf $(OF_TARGET)/tree* && \
+		mmdebstrap --quiet --variant=minbase --include=$(TREE) $(CODENAME) $(OF_TARGET)/tree && \
+		echo $(TREE) >$(OF_TARGET)/tree.packages; }
 	@$(BIN)/python -m tests.delivery.provisioned $(TARGET) $(if $(COMPARES),,--once)
 
 # A folder with only `aws`, for PATH: its own also has a Python and an OpenSSL.

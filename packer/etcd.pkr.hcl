@@ -316,6 +316,11 @@ build {
   }
 
   provisioner "file" {
+    source      = "${path.root}/../systemd/volumes"
+    destination = local.uploaded
+  }
+
+  provisioner "file" {
     sources     = concat(["${path.root}/install-etcd"], local.packages, local.etcd_files)
     destination = "${local.uploaded}/"
   }

@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.minutes }}
     container:
-      image: buildpack-deps:bookworm
+      image: python:3.15-bookworm
       options: --privileged --init --volume /dev:/dev # network namespaces, nftables, loop devices and systemd
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/opt/etcd-asg-agent/python/bin/python3 -ISB
 """Prepares etcd's volume at boot: finds it by name or by ID, and formats it only if it is provably blank.
 
 This is the only code on an instance that could wipe data, so:

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/opt/etcd-asg-agent/python/bin/python3 -ISB
 """Prints an image's manifest: one line per package, and one per file with its kind, mode, owner and digest.
 
 Two images with equal manifests are identical. The manifest omits times and the paths in SKIPPED, which hold runtime

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/opt/etcd-asg-agent/python/bin/python3 -ISB
 """Hands over etcd's kept volume: stops the agent and etcd, unmounts the volume, and runs `volumes detach`.
 
 - The user etcd writes the request, so nothing is stopped until AWS confirms that the instance is terminating.

@@ -4,13 +4,13 @@ arch: @ARCH@
 platform: linux
 version: @VERSION@
 version_schema: none
-release: @RELEASE@
+release: 1
 section: admin
 priority: optional
 maintainer: The etcd-asg-agent authors <etcd-asg-agent@localhost>
 description: |
   Keeps one etcd cluster alive on an AWS Auto Scaling group.
-  The agent with its locked dependencies below /opt/etcd-asg-agent, its units, and its user. etcd itself is not in it.
+  The agent with its own Python and libraries below /opt/etcd-asg-agent, its units, and its user. etcd itself is not in it.
 license: Apache-2.0
 
 scripts:
@@ -18,24 +18,31 @@ scripts:
   preremove: root/preremove
   postremove: root/postremove
 
+deb:
+  compression: zstd
 rpm:
+  compression: zstd
   buildhost: localhost # hides the build machine's name
 
-# One minor version of Python, because gRPC, zstandard and CRC-32C are compiled for it. polkit must run JavaScript rules.
+# system_libraries.py finds the libraries. polkit must run JavaScript rules.
 # The distributions' etcd packages have a unit of the same name, and start their own cluster when installed.
 overrides:
   deb:
-    depends: [python@PYTHON@, systemd, dbus, polkitd, ca-certificates]
+    depends: [@LIBRARIES@, systemd, dbus, polkitd, ca-certificates, tzdata]
     recommends: [curl | wget] # for install-etcd
     suggests: [bash-completion]
     conflicts: [etcd-server, etcd]
   rpm:
-    depends: [python@PYTHON@, systemd, dbus, polkit, ca-certificates]
+    depends: [@LIBRARIES@, systemd, dbus, polkit, ca-certificates, tzdata]
     conflicts: [etcd]
 
 # Last, because `build` appends the links of layout.py.
 contents:
   - {src: root/opt/etcd-asg-agent/, dst: /opt/etcd-asg-agent/, type: tree}
+  # Python uses the system's CAs and time zones, which the system's updates and its administrators keep current.
+  - {src: /etc/ssl/certs/ca-certificates.crt, dst: /opt/etcd-asg-agent/python/ssl/cert.pem, type: symlink, packager: deb}
+  - {src: /etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem, dst: /opt/etcd-asg-agent/python/ssl/cert.pem, type: symlink, packager: rpm}
+  - {src: /usr/share/zoneinfo, dst: /opt/etcd-asg-agent/python/share/zoneinfo, type: symlink}
   - {src: /opt/etcd-asg-agent/bin/etcd-asg-agent, dst: /usr/bin/etcd-asg-agent, type: symlink}
   - {src: /opt/etcd-asg-agent/bin/install-etcd, dst: /usr/bin/install-etcd, type: symlink}
   - {src: root/units/, dst: /usr/lib/systemd/system/, type: tree}

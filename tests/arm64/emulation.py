@@ -41,7 +41,7 @@ class Programs:
 
         for tool in ("etcd", "etcdctl", "etcdutl"):
             programs._emulate(tool, TREE / "opt/etcd" / tool)
-        programs._emulate("python", (TREE / "usr/bin/python3").resolve())
+        programs._emulate("python", PACKAGE / "python/bin/python3")
 
         # The package's own launcher, with its libraries' new place. The agent starts children through `sys.executable`.
         launcher = (PACKAGE / "bin/etcd-asg-agent").read_text().replace("/opt/etcd-asg-agent", str(PACKAGE))
@@ -62,6 +62,10 @@ class Programs:
     @property
     def etcd(self) -> Path:
         return self.folder / "etcd"
+
+    @property
+    def python(self) -> Path:
+        return self.folder / "python"
 
     @property
     def agent(self) -> Path:

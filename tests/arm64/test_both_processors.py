@@ -9,7 +9,8 @@ import pytest
 
 from lab.client import Instance, Lab
 from lab.spec import LAUNCH_HOOK_S, TERMINATE_HOOK_S, LabSpec
-from tests.arm64.emulation import Programs, processors_of_libraries
+from tests.arm64.emulation import PACKAGE, Programs, processors_of_libraries
+from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.lab import group, recovery
 from tests.kit.lab.etcd_upgrade import roll_out
@@ -26,6 +27,14 @@ SETTINGS = {
 }
 SLOWLY_S = 600
 """The time limit of each step. Emulated programs are about ten times slower."""
+
+
+def test_every_module_and_every_compiled_library_loads(tmp_path: Path) -> None:
+    """The tree has no other libraries than those that the package declares."""
+    command = [Programs.write(tmp_path).python, "-IS", ROOT / "tests/delivery/import_everything.py", PACKAGE / "lib"]
+    ours, compiled = map(int, subprocess.check_output(command).split())
+    assert ours == len(list(PACKAGE.glob("lib/agent/**/*.py"))) - 2  # agent itself, and __main__
+    assert compiled > 50
 
 
 def test_a_refresh_to_arm64_and_a_total_loss_in_each_direction(tmp_path: Path) -> None:

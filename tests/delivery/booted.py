@@ -169,10 +169,10 @@ def install(root: Path, package: Path, *binaries: Path) -> None:
 
 
 @contextmanager
-def group_of_one(folder: Path) -> Iterator[Lab]:
+def group_of_one(folder: Path, **settings: dict[str, object]) -> Iterator[Lab]:
     """An emulated AWS with one instance, whose machine is the caller's to boot."""
     idle = (sys.executable, "-c", "import signal; signal.pause()")
-    spec = LabSpec(instances=1, agent_command=idle, etcd=str(versions.default().etcd))
+    spec = LabSpec(instances=1, agent_command=idle, etcd=str(versions.default().etcd), settings=settings)
     with running_lab(spec, folder) as lab:
         wait_until(lambda: [one for one in lab.instances() if one.agent_starts], 20, "an instance")
         yield lab

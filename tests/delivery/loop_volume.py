@@ -4,6 +4,7 @@ import hashlib
 import os
 import random
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -96,7 +97,7 @@ def prepare(folder: Path, device: object, *arguments: object, within: tuple[obje
     (folder / "config").write_text(f"# a comment\nDEVICE={device}\n")
     (folder / "run").mkdir(exist_ok=True)
     where = ("--config", folder / "config", "--run", folder / "run", "--wait", "0")
-    return run(*within, "python3", "-IS", SCRIPT, *where, *arguments, check=False)
+    return run(*within, sys.executable, "-IS", SCRIPT, *where, *arguments, check=False)
 
 
 def ext4(*options: str) -> Callable[[Volume], None]:

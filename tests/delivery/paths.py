@@ -10,10 +10,22 @@ OLD_PACKER = CACHE / "packer/usr/bin/packer"
 RELEASED_ETCD = CACHE / "released-etcd"
 """The folder with the etcd of the last release's default image."""
 
+BUILDS = CACHE / "packages"
+"""Has a folder for each build. `one` and `two` are of this checkout, and `other_builds.py` makes the rest."""
+PACKAGES = BUILDS / "one"
+"""The folder with this checkout's .deb and its build of etcd."""
+PYTHON = "/opt/etcd-asg-agent/python/bin/python3"
+
 USER_DATA = ROOT / "terraform-example/modules/etcd-cluster/user-data.sh.tftpl"
 
 PACKER = ROOT / "packer"
 TEMPLATES = ("etcd.pkr.hcl", "plugins.pkr.hcl")
+
+
+def the_deb(build: str = PACKAGES.name, target: str = "") -> Path:
+    """Return a build's .deb. The last release has one for each Debian, so it needs a `target`."""
+    (package,) = (BUILDS / build).glob(f"*{target}_*.deb")
+    return package
 
 
 @dataclass(frozen=True)
@@ -31,9 +43,9 @@ class Debian:
         return self.folder / "tree"
 
     @property
-    def packages(self) -> Path:
-        """The folder with this checkout's package and its build of etcd."""
-        return self.folder / "one"
+    def with_python(self) -> Path:
+        """The tree, with the Python that the last release's package needs."""
+        return self.folder / "with-python"
 
     @property
     def downloaded(self) -> Path:

@@ -17,7 +17,7 @@ import subprocess
 from pathlib import Path
 
 from tests.delivery.booted import Booted, booted, copied
-from tests.delivery.paths import DEBIANS, OLD_PACKER, Debian
+from tests.delivery.paths import DEBIANS, OLD_PACKER, PACKAGES, Debian
 from tests.delivery.releases import Releases
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
@@ -74,7 +74,8 @@ class ImageBuilder:
         self.key = here / "key"
         shutil.copytree(PACKER / "image", here / "packer/image")
         shutil.copy(PACKER / "install-etcd", here / "packer")
-        shutil.copytree(debian.packages, here / "dist/packages")
+        shutil.copytree(ROOT / "systemd/volumes", here / "systemd/volumes")
+        shutil.copytree(PACKAGES, here / "dist/packages")
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.key], check=True)
         (here / "packer/etcd.pkr.hcl").write_text(template(self.key))
         etcd = versions.default()
@@ -112,6 +113,7 @@ class ImageBuilder:
         machine.run("mount", "-o", "remount,bind,noexec", "/tmp")
         given = {
             "ssh_from": '["127.0.0.1/32"]',
+            "debian_version": self.debian.target.removeprefix("debian"),
             "base_image_id": "ami-0abc",
             "ssh_username": SSH_USER,
             "etcd": self.from_release if run == "release" else f"--etcd {versions.default_line()}",
@@ -138,10 +140,9 @@ def download_for_the_install_page(debian: Debian) -> None:
     """Run the page's apt-get commands in a bare tree, but only as far as downloading."""
     subprocess.run(["rm", "-rf", debian.downloaded], check=True)
     root = copied(debian.tree, debian.downloaded)
-    shutil.copytree(debian.packages, root / "root/dist/packages")
+    shutil.copytree(PACKAGES, root / "root/dist/packages")
     (block,) = blocks_to_run("install.md#2-install-it-in-your-image")
-    commands = block.filled({"debian13": debian.target}).commands
-    for command in (each for each in commands if each.startswith("apt-get ")):
+    for command in (each for each in block.commands if each.startswith("apt-get ")):
         script = f"cd /root && {command.replace(' install ', ' install --download-only ')}"
         subprocess.run(["chroot", root, "sh", "-c", script], check=True, capture_output=True)
 

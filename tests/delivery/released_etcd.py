@@ -9,15 +9,12 @@ from tests.delivery.paths import RELEASED_ETCD
 from tests.kit.etcd import versions
 from tests.kit.releases import LAST_RELEASE
 
-SCRIPTS = ("tools/get_etcd", "tests/etcd_builds/get")
-"""Its place today, and up to 0.7.0."""
-
 
 def main() -> None:
     environment = os.environ | {"ETCD_VERSIONS_DIR": str(versions.versions_dir())}
     with TemporaryDirectory() as folder:
         LAST_RELEASE.check_out(Path(folder))
-        (get,) = (Path(folder, each) for each in SCRIPTS if Path(folder, each).exists())
+        get = Path(folder, "tools/get_etcd")
         subprocess.run([get, LAST_RELEASE.etcd_line], env=environment, check=True)
         etcd = subprocess.check_output([get, "--folder", LAST_RELEASE.etcd_line], env=environment, text=True)
     RELEASED_ETCD.parent.mkdir(parents=True, exist_ok=True)

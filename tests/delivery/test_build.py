@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import tomllib
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -91,7 +92,7 @@ def test_packages_are_not_built_with_a_python3_that_is_too_old_or_a_stale_enviro
     (tmp_path / "agent").mkdir()
     shutil.copy(ROOT / "agent/__init__.py", tmp_path / "agent")
     (tmp_path / "python3").symlink_to("/bin/false")
-    (tmp_path / "python3.11").symlink_to(Path(sys.executable).resolve())
+    (tmp_path / "python3.15").symlink_to(Path(sys.executable).resolve())
     environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PIP_NO_INDEX": "1", "PIP_CONFIG_FILE": os.devnull}
     command = ["make", "-f", ROOT / "Makefile", "packages"]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
@@ -114,9 +115,27 @@ def test_no_two_names_of_the_checkout_differ_only_in_case() -> None:
     assert len({path.casefold() for path in paths}) == len(paths)
 
 
-def test_the_newest_python_that_is_preferred_is_the_newest_that_is_supported() -> None:
-    (newest,) = re.findall(r"^NEWEST_LOCKED=(\d+)", (ROOT / "packer/package/find-python").read_text(), re.MULTILINE)
-    assert re.findall(r"Python :: 3\.(\d+)", (ROOT / "pyproject.toml").read_text())[-1] == newest
+def test_every_file_that_chooses_a_python_names_the_required_one() -> None:
+    required = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["requires-python"].removeprefix(">=")
+    choices = {
+        "packer/package/build": r"CARRIED_PYTHON=(\S+)",
+        "packer/package/find-python": r"(?i)python ?(3\.\d+)",
+        "packer/package/python.lock": r"/python-(3\.\d+)",
+        ".github/workflows/*.yml": r'python(?::|-version: ")(3\.\d+)',
+    }
+    for files, pattern in choices.items():
+        assert {found for file in ROOT.glob(files) for found in re.findall(pattern, file.read_text())} == {required}
+
+
+def test_an_older_python_is_refused_with_the_way_to_a_newer_one(tmp_path: Path) -> None:
+    (tmp_path / "sitecustomize.py").write_text("import sys; sys.version_info = (3, 14, 2)")
+    (tmp_path / "python3").symlink_to(Path(sys.executable).resolve())
+    find = partial(subprocess.run, ROOT / "packer/package/find-python", capture_output=True, text=True, check=False)
+    assert find(env={"PATH": str(tmp_path)}).stdout == "python3\n"
+
+    refused = find(env={"PATH": str(tmp_path), "PYTHONPATH": str(tmp_path)})
+    assert (refused.returncode, refused.stdout) == (1, "")
+    assert "uv python install 3.15" in refused.stderr
 
 
 @pytest.fixture

@@ -75,8 +75,8 @@ def test_a_contributor_checks_the_code_and_reads_a_seeds_story(shell: Shell, blo
 def test_the_packages_are_built_where_the_pages_look_for_them(shell: Shell, blocks: Blocks, clone: Path) -> None:
     for block in blocks:
         shell(block.script)
-        assert list(clone.glob("dist/packages/etcd-asg-agent_*~debian13_amd64.deb")), block.section
-    assert list(clone.glob("dist/packages/etcd-asg-agent_*~debian13_arm64.deb"))
+        assert list(clone.glob("dist/packages/etcd-asg-agent_*-1_amd64.deb")), block.section
+    assert list(clone.glob("dist/packages/etcd-asg-agent_*-1_arm64.deb"))
 
 
 @runs("README.md#install", "own-machine.md#install-the-command")
@@ -100,7 +100,7 @@ def test_the_installed_command_fetches_etcd_and_runs_the_demo_outside_the_checko
 ) -> None:
     url = f"git+file://localhost{clone}"  # older versions of pip require a host
     if source == "wheel":
-        shell("make release PACKAGES='--target debian12 --arch amd64'")
+        shell("make release PACKAGES='--target deb --arch amd64'")
         (url,) = (each.as_uri() for each in clone.glob("dist/release/*.whl"))
     shell(f"cd {tmp_path}\n{sys.executable} -m venv venv\nvenv/bin/pip install 'etcd-asg-agent[lab] @ {url}'")
     version = versions.pinned(versions.PRODUCTION_LINE)

@@ -22,7 +22,7 @@ from tests.delivery.units import DEFAULTS, unit
 from tests.kit.etcd.versions import pinned
 
 IMAGE = PACKER / "image"
-UNITS = IMAGE / "root/etc/systemd/system"
+UNITS = PACKER.parent / "systemd/volumes"
 SSH_FROM = 'ssh_from=["203.0.113.7/32"]'
 PACKAGE = "dist/packages/etcd-asg-agent_1.0~debian13_amd64.deb"
 (PINNED,) = re.findall(r"^PINNED=(.*)$", (PACKER / "install-etcd").read_text(), re.MULTILINE)
@@ -60,6 +60,7 @@ def checkout(tmp_path: Path) -> Checkout:
     if not OLD_PACKER.exists():
         pytest.skip("no Packer here")
     shutil.copytree(IMAGE, tmp_path / "packer/image")
+    shutil.copytree(UNITS, tmp_path / "systemd/volumes")
     shutil.copy(PACKER / "install-etcd", tmp_path / "packer")
     (tmp_path / PACKAGE).parent.mkdir(parents=True)
     (tmp_path / PACKAGE).touch()

@@ -17,7 +17,7 @@ from tests.delivery.lab_instance import identity_on, serves, way_to
 from tests.delivery.loop_volume import Volume
 from tests.delivery.marks import ON_THE_TREE
 from tests.delivery.own_group import AWS_STEPS, NO_AGENT, not_ok, reader_in
-from tests.delivery.paths import Debian
+from tests.delivery.paths import PACKAGES, Debian
 from tests.delivery.units import AGENT
 from tests.kit.lab.harness import wait_until
 from tests.kit.manual.pages import Block, Blocks, blocks_to_run, runs
@@ -47,7 +47,7 @@ def test_a_bare_debian_becomes_a_member_and_keeps_its_data(
     debian: Debian, blocks: Blocks, volume: Volume, tmp_path: Path
 ) -> None:
     installs, asks_status, checks, shows_logs = blocks
-    root = build_image(debian, installs.filled({"debian13": debian.target}), tmp_path)
+    root = build_image(debian, installs, tmp_path)
 
     *steps, launches = blocks_to_run(*AWS_STEPS)
     with reader_in(tmp_path / "lab", agent_command=NO_AGENT) as reader:
@@ -90,7 +90,7 @@ def test_a_bare_debian_becomes_a_member_and_keeps_its_data(
 def build_image(debian: Debian, installs: Block, folder: Path) -> Path:
     """Return a bare Debian on which the page's block has run."""
     root = copied(debian.downloaded, folder / "root")
-    shutil.copytree(debian.packages, root / "root/dist/packages", dirs_exist_ok=True)
+    shutil.copytree(PACKAGES, root / "root/dist/packages", dirs_exist_ok=True)
     with booted(root, NAME) as machine:
         machine.run("bash", "-euc", f"cd /root\n{installs.script}", timeout=300)
     assert (root / "usr/local/bin/etcd").exists()

@@ -10,11 +10,9 @@ import pytest
 
 from tests.delivery.booted import copied
 from tests.delivery.other_builds import NEW_DEFAULT, NEXT_VERSION
-from tests.delivery.paths import DEBIAN_12
+from tests.delivery.paths import BUILDS, DEBIAN_12, the_deb
 from tests.kit.releases import LAST_RELEASE
 
-BUILT = DEBIAN_12.folder
-"""This Debian has the Python of Amazon Linux, so it can run the .rpm too."""
 RELEASED = LAST_RELEASE.name
 SETTINGS = "etc/etcd-asg-agent/config.toml"
 EDITED = '\ufeff[cluster]\r\nname = "prod"\r\n[storage]\r\nbucket = "acme"\r\n'.encode()
@@ -24,13 +22,14 @@ pytestmark = [
     pytest.mark.root,
     pytest.mark.timeout(900),
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
-    pytest.mark.skipif(not (BUILT / "next").exists(), reason="no packages: run `make delivery`"),
+    pytest.mark.skipif(not (BUILDS / "next").exists(), reason="no packages: run `make delivery`"),
 ]
 
 
 @pytest.fixture
 def root(tmp_path: Path) -> Iterator[Path]:
-    yield copied(DEBIAN_12.tree, tmp_path / "root")
+    """This Debian has the Python of Amazon Linux, so it can run the last release's .rpm too."""
+    yield copied(DEBIAN_12.with_python, tmp_path / "root")
     shutil.rmtree(tmp_path / "root")
 
 
@@ -41,8 +40,7 @@ def run(*command: str | Path) -> str:
 
 
 def dpkg_install(root: Path, build: str, *options: str) -> None:
-    (package,) = (BUILT / build).glob("*.deb")
-    shutil.copy(package, root / "root/package.deb")
+    shutil.copy(the_deb(build, DEBIAN_12.target if build == RELEASED else ""), root / "root/package.deb")
     run("chroot", root, "dpkg", *options, "--install", "/root/package.deb")
 
 
@@ -81,11 +79,11 @@ def test_a_deb_on_a_minimal_system_with_settings_from_cloud_init(root: Path) -> 
 
 @pytest.mark.skipif(shutil.which("rpm") is None, reason="needs rpm")
 def test_an_rpm_keeps_edited_settings_without_asking(root: Path) -> None:
-    """On Debian, which has the Python that Amazon Linux has, but no rpm database to satisfy the dependencies."""
+    """On Debian, which has no rpm database to satisfy the dependencies."""
     rpm = ("rpm", "--root", str(root), "--nodeps")
-    run(*rpm, "--install", *(BUILT / RELEASED).glob("*.rpm"))
+    run(*rpm, "--install", *(BUILDS / RELEASED).glob("*.rpm"))
     (root / SETTINGS).write_bytes(EDITED)
-    run(*rpm, "--upgrade", *(BUILT / "next").glob("*.rpm"))
+    run(*rpm, "--upgrade", *(BUILDS / "next").glob("*.rpm"))
     assert (root / SETTINGS).read_bytes() == EDITED
     assert NEW_DEFAULT in (root / f"{SETTINGS}.rpmnew").read_text()
     assert NEXT_VERSION in agent(root, "--version")
@@ -94,3 +92,4 @@ def test_an_rpm_keeps_edited_settings_without_asking(root: Path) -> None:
     assert (root / "usr/share/doc/etcd-asg-agent/operate.md").is_file()
     run(*rpm, "--erase", "etcd-asg-agent")
     assert (root / f"{SETTINGS}.rpmsave").read_bytes() == EDITED
+    assert list(root.glob("opt/*")) == []

@@ -1,5 +1,6 @@
 """The packages: the same commit makes the same bytes, and nothing of the machine that made them is inside."""
 
+import filecmp
 import gzip
 import json
 import os
@@ -16,12 +17,12 @@ import yaml
 
 from agent import __version__
 from agent.cli.completion import all_parsers
-from tests.delivery.paths import DEBIAN_12, Debian
+from tests.delivery.paths import BUILDS, DEBIAN_12, the_deb
+from tests.delivery.releases import ARCH
 from tests.kit.checkout import ROOT
 from tests.kit.releases import LAST_RELEASE
 
 PACKAGE = ROOT / "packer" / "package"
-BUILT = DEBIAN_12.folder
 MAN_PAGE = "usr/share/man/man1/etcd-asg-agent.1.gz"
 INSTALLED_PATH = re.compile(r"(?:/opt|/usr/share|/usr/bin|/usr/lib)/[\w./-]*(?:etcd-asg-agent|install-etcd)[\w./-]*")
 LOCKED = dict(re.findall(r"^([a-z0-9][a-z0-9._-]*)==(\S+)", (ROOT / "requirements.lock").read_text(), re.MULTILINE))
@@ -31,7 +32,7 @@ RELATIVE_LINK = re.compile(r"\]\((?!\w+:|#)([^)#\s]+)")
 
 
 def test_mistaken_arguments_are_one_line() -> None:
-    for arguments in (["--target", "debian1"], ["--arch", "mips"], ["--target"], ["now"]):
+    for arguments in (["--target", "debian13"], ["--arch", "mips"], ["--target"], ["now"]):
         done = subprocess.run([PACKAGE / "build", *arguments], capture_output=True, text=True, check=False)
         assert done.returncode == 1
         assert len(done.stderr.splitlines()) == 1
@@ -85,29 +86,26 @@ def test_the_layout_has_no_link_mode_or_litter_of_the_users_disk(tmp_path: Path)
 def built(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The first of the two that `make delivery` made, unpacked."""
     folder = tmp_path_factory.mktemp("package")
-    (package,) = (BUILT / "one").glob("*.deb")
-    subprocess.run(["dpkg-deb", "--raw-extract", package, folder / "root"], check=True)
+    subprocess.run(["dpkg-deb", "--raw-extract", the_deb(), folder / "root"], check=True)
     yield folder / "root"
     shutil.rmtree(folder)
 
 
 @pytest.mark.delivery
-def test_the_same_commit_makes_the_same_bytes(debian: Debian) -> None:
-    one, two = (sorted((debian.folder / each).glob("*.deb")) for each in ("one", "two"))
-    assert [each.name for each in one] == [each.name for each in two]
-    assert one[0].read_bytes() == two[0].read_bytes()
-    assert one[0].name.startswith(f"etcd-asg-agent_{__version__.replace('.dev', '~dev')}-1~{debian.target}_")
+def test_the_same_commit_makes_the_same_bytes() -> None:
+    one, two = the_deb("one"), the_deb("two")
+    assert one.name == two.name == f"etcd-asg-agent_{__version__.replace('.dev', '~dev')}-1_{ARCH}.deb"
+    assert filecmp.cmp(one, two, shallow=False)
 
 
 @pytest.mark.delivery
 def test_a_package_is_newer_than_the_last_release_and_not_newer_than_its_own() -> None:
-    def version(build: str) -> str:
-        (package,) = (BUILT / build).glob("*.deb")
+    def version(package: Path) -> str:
         return subprocess.check_output(["dpkg-deb", "--field", package, "Version"], text=True).strip()
 
-    final = f"{__version__.partition('.dev')[0]}-1~debian12"
-    for comparison in (("gt", version(LAST_RELEASE.name)), ("le", final)):
-        subprocess.run(["dpkg", "--compare-versions", version("one"), *comparison], check=True)
+    final = f"{__version__.partition('.dev')[0]}-1"
+    for comparison in (("gt", version(the_deb(LAST_RELEASE.name, DEBIAN_12.target))), ("le", final)):
+        subprocess.run(["dpkg", "--compare-versions", version(the_deb()), *comparison], check=True)
 
 
 @pytest.mark.delivery
@@ -130,12 +128,20 @@ def test_dependencies_are_those_of_the_lock(built: Path) -> None:
 
 
 @pytest.mark.delivery
-def test_the_sbom_names_the_agent_and_exactly_the_libraries_of_the_lock(built: Path) -> None:
-    (path,) = re.findall(r"`/(opt/\S+)`", (ROOT / "SECURITY.md").read_text())
-    sbom = json.loads((built / path).read_text())
+def test_the_sbom_names_the_agent_and_exactly_what_the_locks_have(built: Path) -> None:
+    sbom = json.loads((built / "opt/etcd-asg-agent/share/sbom.cdx.json").read_text())
     agent = sbom["metadata"]["component"]
     assert (sbom["bomFormat"], agent["name"], agent["version"]) == ("CycloneDX", "etcd-asg-agent", __version__)
-    assert {each["purl"] for each in sbom["components"]} == {f"pkg:pypi/{name}@{at}" for name, at in LOCKED.items()}
+
+    carried = [each for each in sbom["components"] if each["purl"].startswith("pkg:conda/")]
+    libraries = {each["purl"] for each in sbom["components"] if each not in carried}
+    assert libraries == {f"pkg:pypi/{name}@{at}" for name, at in LOCKED.items()}
+    subdir = {"amd64": "linux-64", "arm64": "linux-aarch64"}[ARCH]
+    locked = re.findall(rf"^(\w+)  {subdir}/(.+)-(.+)-", (PACKAGE / "python.lock").read_text(), re.MULTILINE)
+    assert {(each["hashes"][0]["content"], each["name"], each["version"]) for each in carried} == set(locked)
+    for each in carried:
+        assert each["licenses"][0]["expression"]
+        assert list(built.glob(f"opt/etcd-asg-agent/python/licences/{each['name']}/*"))
 
 
 @pytest.mark.delivery
@@ -153,7 +159,8 @@ def test_all_that_installed_files_point_to_is_installed(built: Path) -> None:
     doc, code = built / "usr/share/doc/etcd-asg-agent", built / "opt/etcd-asg-agent/lib/agent"
     pages = [each for each in doc.rglob("*.md") if not each.is_symlink()]
     files = [*pages, *code.rglob("*.py"), *(built / "usr/lib/systemd").rglob("*.service")]
-    files += [each for each in (ROOT / "packer/image/root").rglob("*") if each.is_file()]
+    of_the_image = ("packer/image/root/**", "packer/image/*.py", "systemd/volumes/**")
+    files += [each for pattern in of_the_image for each in ROOT.glob(pattern) if each.is_file()]
     texts = [each.read_text() for each in files]
     texts.append(gzip.decompress((built / MAN_PAGE).read_bytes()).decode().replace("\\-", "-"))
     paths = {path.rstrip(".") for text in texts for path in INSTALLED_PATH.findall(text)}
@@ -164,7 +171,8 @@ def test_all_that_installed_files_point_to_is_installed(built: Path) -> None:
         dangling += [f"{page.name}: {link}" for link in links if not (page.parent / link).exists()]
     for link in (each for each in built.rglob("*") if each.is_symlink()):
         target = link.readlink()
-        dangling += [] if (Path(f"{built}{target}") if target.is_absolute() else link).exists() else [str(link)]
+        places = [Path(f"{root}{target}") for root in (built, DEBIAN_12.tree)] if target.is_absolute() else [link]
+        dangling += [] if any(each.exists() for each in places) else [str(link)]
     assert dangling == []
     assert sorted(each.name for each in (code / "docs").iterdir()) == sorted(os.listdir(ROOT / "docs"))  # noqa: PTH208
 
@@ -172,13 +180,14 @@ def test_all_that_installed_files_point_to_is_installed(built: Path) -> None:
 @pytest.mark.delivery
 def test_the_man_page_has_every_command(built: Path) -> None:
     page = gzip.decompress((built / MAN_PAGE).read_bytes()).decode().replace("\\-", "-")
-    assert [each.prog for each in all_parsers() if f"\n{each.prog} " not in page] == []
+    missing = {each.prog for each in all_parsers() if f"\n{each.prog} " not in page}
+    assert missing == {each.prog for each in all_parsers() if each.prog.startswith("etcd-asg-agent lab ")}
     assert str(Path.home() / ".local") not in page
 
 
 @pytest.mark.delivery
 def test_a_wheel_has_the_pages_and_install_etcd(tmp_path: Path) -> None:
-    (wheel,) = (BUILT / "release").glob("*.whl")
+    (wheel,) = (BUILDS / "release").glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(tmp_path)
     assert list(tmp_path.glob("*.data/scripts/install-etcd"))

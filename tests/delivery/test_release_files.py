@@ -10,16 +10,16 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
-from tests.delivery.paths import DEBIAN_12
+from tests.delivery.paths import BUILDS, the_deb
 from tests.delivery.releases import ARCH
 from tests.kit.checkout import ROOT
 from tests.kit.etcd.versions import PRODUCTION_LINE, pinned
 
 SCRIPT = "packer/package/release"
-BUILT = DEBIAN_12.folder / "release"
+BUILT = BUILDS / "release"
 WHEEL = f"etcd_asg_agent-{__version__}-py3-none-any.whl"
 SDIST = f"etcd_asg_agent-{__version__}.tar.gz"
-PACKAGE = f"etcd-asg-agent_{__version__}-1.debian12_{ARCH}.deb"
+PACKAGE = f"etcd-asg-agent_{__version__}-1_{ARCH}.deb"
 SBOM = f"{PACKAGE}.cdx.json"
 ETCD = f"etcd_{pinned(PRODUCTION_LINE)}_{ARCH}.tar.gz"
 
@@ -85,7 +85,7 @@ def test_the_checksums_cover_exactly_the_files_of_a_release() -> None:
 
 @pytest.mark.delivery
 def test_the_package_is_the_tested_one_and_has_that_sbom(tmp_path: Path) -> None:
-    (tested,) = DEBIAN_12.packages.glob("*.deb")
+    tested = the_deb()
     subprocess.run(["cmp", tested, BUILT / PACKAGE], check=True)
     subprocess.run(["dpkg-deb", "--extract", tested, tmp_path], check=True)
     inside = tmp_path / "opt/etcd-asg-agent/share/sbom.cdx.json"
@@ -99,7 +99,7 @@ def tracked(*paths: str) -> set[str]:
 @pytest.mark.delivery
 def test_the_wheel_has_all_code_and_pages() -> None:
     with zipfile.ZipFile(BUILT / WHEEL) as wheel:
-        assert tracked("agent") | {f"agent/{page}" for page in tracked("docs")} <= set(wheel.namelist())
+        assert tracked("agent", "lab") | {f"agent/{page}" for page in tracked("docs")} <= set(wheel.namelist())
 
 
 @pytest.mark.delivery

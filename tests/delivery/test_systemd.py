@@ -19,7 +19,7 @@ from lab.client import Instance, Lab
 from tests.delivery.booted import Booted, booted, copied, group_of_one, install
 from tests.delivery.lab_instance import configure, pid, serves, type_on, way_to
 from tests.delivery.marks import ON_THE_TREE
-from tests.delivery.paths import Debian
+from tests.delivery.paths import PYTHON, Debian, the_deb
 from tests.delivery.units import AGENT, ETCD
 from tests.kit.etcd import versions
 from tests.kit.etcd.versions import default
@@ -42,9 +42,8 @@ def instance(lab: Lab) -> Instance:
 
 
 @pytest.fixture(scope="module")
-def package(debian: Debian) -> Path:
-    (found,) = debian.packages.glob("*.deb")
-    return found
+def package() -> Path:
+    return the_deb()
 
 
 @pytest.fixture(scope="module")
@@ -98,6 +97,10 @@ def test_systemd_finds_nothing_wrong(machine: Booted) -> None:
         machine.run("systemd-analyze", "security", "--threshold=20", unit)
 
 
+def test_restarts_back_off_where_systemd_can_do_that(machine: Booted, debian: Debian) -> None:
+    assert machine.show(AGENT, "RestartSteps") == {"debian13": "5", "debian12": ""}[debian.target]
+
+
 def test_it_starts_at_boot_notifies_and_makes_a_cluster(machine: Booted, instance: Instance) -> None:
     assert machine.show(AGENT, "UnitFileState") == "enabled"
     assert machine.show(ETCD, "UnitFileState") == "static"
@@ -111,7 +114,17 @@ def test_it_starts_at_boot_notifies_and_makes_a_cluster(machine: Booted, instanc
 def test_the_confined_agent_serves_the_runbook(machine: Booted) -> None:
     listen = tomllib.loads((machine.root / "etc/etcd-asg-agent/config.toml").read_text())["http"]["listen"]
     code = f"from urllib.request import urlopen; print(urlopen('http://{listen}/runbook').read())"
-    assert 'id="etcdmembermissing"' in machine.run("python3", "-c", code).stdout
+    assert 'id="etcdmembermissing"' in machine.run(PYTHON, "-ISB", "-c", code).stdout
+
+
+def test_the_confined_agent_passes_a_restore_test(machine: Booted, lab: Lab, instance: Instance) -> None:
+    """That takes zstd, ctypes and a child of the package's own Python."""
+
+    def has_restored() -> bool:
+        status = machine.run("env", *way_to(lab, instance), "etcd-asg-agent", "status", check=False)
+        return "restore test passed" in " ".join(status.stdout.split())
+
+    wait_until(has_restored, 180, "a restore test that passes", every_s=3)
 
 
 def test_after_a_reboot_it_is_the_same_member(machine: Booted, instance: Instance) -> None:

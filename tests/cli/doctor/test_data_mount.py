@@ -17,7 +17,7 @@ MOUNTS = """\
 24 20 259:1 /on-the-root-volume /on-the-root-volume rw - ext4 /dev/nvme0n1p1 rw
 """
 """The last two are data roots that are bound onto themselves, as a command that runs as root sees them."""
-IMAGES_UNITS = ROOT / "packer/image/root/etc/systemd/system"
+IMAGES_UNITS = ROOT / "systemd/volumes"
 
 
 @pytest.mark.parametrize(

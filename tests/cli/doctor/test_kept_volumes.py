@@ -45,7 +45,7 @@ def test_units(changed: dict[str, Any], level: Level) -> None:
 
 
 def test_the_image_has_the_units_that_doctor_looks_for(tmp_path: Path) -> None:
-    image = ROOT / "packer/image/root/etc/systemd/system"
+    image = ROOT / "systemd/volumes"
     assert all((image / name).is_file() for name in UNITS)
     assert kept_volumes.read_units(SearchPaths(units=(tmp_path,))) == dict.fromkeys(UNITS)
 
