@@ -19,8 +19,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
+
+lazy from botocore.exceptions import ClientError
 
 import agent
 from agent.model.addresses import url_of
@@ -32,10 +34,9 @@ from lab.etcd.members import ClientTls
 from lab.machines import processes, servers, sweep
 from lab.machines.machine import HTTP_PORT
 from lab.prerequisites import require_prerequisites
-from lab.spec import REGION_VARIABLE, LabError, LabSpec
-
-if TYPE_CHECKING:
-    from lab.etcd.access import Access
+from lab.spec import REGION_VARIABLE, LabError, LabSpec, shares
+lazy from lab.aws.foundation import client
+lazy from lab.etcd.access import Access, etcdctl_command
 
 READY_WITHIN_S = 60.0
 DOWN_WITHIN_S = 20.0
@@ -299,8 +300,6 @@ class Lab:
     def aws(self, service: str) -> Any:
         """Return a boto3 client for the emulated AWS, with the operator's credentials."""
         if service not in self._clients:
-            from lab.aws.foundation import client
-
             self._clients[service] = client(service, self.endpoint, region=self.region)
         return self._clients[service]
 
@@ -406,10 +405,6 @@ class Lab:
 
     def scale(self, instances: int) -> None:
         """Set the desired capacity, spread over the groups."""
-        from botocore.exceptions import ClientError
-
-        from lab.spec import shares
-
         groups = tuple(self.status()["groups"])
         try:
             for group, size in zip(groups, shares(instances, len(groups)), strict=True):
@@ -505,8 +500,6 @@ class Lab:
 
     def access(self, instance: Instance) -> Access:
         """Return the certificate and the login of an instance's agent."""
-        from lab.etcd.access import Access
-
         return Access.of(instance.folder, self.status()["environment"])
 
     def member(self, instance: Instance) -> members.Status | None:
@@ -522,8 +515,6 @@ class Lab:
 
         It has an agent's certificate and password, unless `tls` is set or the arguments give others.
         """
-        from lab.etcd.access import Access, etcdctl_command
-
         status = self.status()
         old = [each["address"] for each in status["servers"] if each["running"]]
         powered = [instance for instance in map(_instance, status["instances"]) if instance.powered]

@@ -4,6 +4,8 @@ import argparse
 from collections.abc import Iterator
 from pathlib import Path
 
+lazy import shtab
+
 from agent.cli.main import COMMANDS, parser_for
 from agent.cli.runbook import command as runbook
 from agent.cli.shared import console
@@ -40,8 +42,6 @@ def _with_subparsers(parser: argparse.ArgumentParser) -> Iterator[argparse.Argum
 
 
 def _completion(args: argparse.Namespace) -> int:
-    import shtab
-
     # An argument's metavar says how it is completed, in every command: ENTRY with the runbook's entries, DIR with
     # folders, and PATH or FILE with files. shtab reads the attribute `complete` of an argument.
     parsers = all_parsers()

@@ -7,11 +7,19 @@ from collections.abc import Iterable
 from agent.cli.shared import console
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.etcd.risky_flags import risky_flags
+from agent.model.etcd.versions import minor_of
+from agent.model.faults import CallError
 from agent.settings.loading import PartlyValid
 from agent.settings.printing import example
 from agent.settings.problems import Problem, SettingsError
 from agent.settings.schema import DECLARED, Settings
 from agent.settings.validation import reserved_names
+
+# Only `etcd.extra` needs these.
+lazy from agent.host.etcd_binary import EtcdBinary
+lazy from agent.host.etcd_trial import try_flags
+lazy from agent.model.etcd.flags import Effect, fix_for
+lazy from agent.wiring.tls_files import key_kinds
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -75,8 +83,6 @@ def _risks(settings: Settings) -> list[str]:
     """Return a warning for each flag of `etcd.extra` that voids one of the agent's guarantees."""
     if not settings.etcd.extra:
         return []
-    from agent.wiring.tls_files import key_kinds  # late, because only `etcd.extra` needs it
-
     # With `line=None`, the flags are judged for any version of etcd. If the installed one ignores a flag,
     # `_check_etcd_flags` reports that. The kinds of key in the certificates show whether given cipher suites fit them.
     risks = risky_flags(dict(settings.etcd.extra), line=None, keys=key_kinds(settings))
@@ -97,13 +103,6 @@ def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
     binary = settings.etcd.binary
     if not extra:
         return [], []
-
-    # Late imports, because only `etcd.extra` needs them.
-    from agent.host.etcd_binary import EtcdBinary
-    from agent.host.etcd_trial import try_flags
-    from agent.model.etcd.flags import Effect, fix_for
-    from agent.model.etcd.versions import minor_of
-    from agent.model.faults import CallError
 
     try:
         version = EtcdBinary(binary).version()

@@ -27,6 +27,8 @@ from agent.model.commands import Options, using
 from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
 from agent.system.terminal import escaping
+lazy from agent.cli.shared.as_root import distrust_links
+lazy from agent.cli.shared.settings_arguments import same_cluster
 
 DESCRIPTION = """\
 Forms, repairs and backs up an etcd cluster on AWS Auto Scaling groups.
@@ -148,8 +150,6 @@ def parse(argv: Sequence[str], *, owns_process: bool) -> argparse.Namespace:
 @cache  # a command may load its settings twice
 def _distrust_links(data_root: Path) -> None:
     """Make this process follow no symbolic link in the data root, except to the certificates."""
-    from agent.cli.shared.as_root import distrust_links  # late, so that `--help` starts quickly
-
     distrust_links(data_root)
 
 
@@ -184,8 +184,6 @@ def _options_to_repeat(args: argparse.Namespace) -> Options:
     # `--config` or `--set` alone adds nothing, so that advice on an instance stays short.
     if not any(getattr(args, name, None) for name in ("cluster", "profile", "region")):
         return Options()
-
-    from agent.cli.shared.settings_arguments import same_cluster  # late, because `--help` needs no settings
 
     return same_cluster(args)
 

@@ -26,7 +26,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def _run(args: argparse.Namespace) -> NoReturn:
     """Run the agent, then exit at once. A normal exit would wait for upload threads for as long as S3 hangs."""
     gc.disable()  # imported modules are never garbage, and scanning them takes a tenth of the start time
-    from agent.daemon.run import run
+    from agent.daemon.run import run  # noqa: PLC0415 - it must happen here, while the collector is off
 
     gc.freeze()
     gc.enable()

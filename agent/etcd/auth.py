@@ -26,7 +26,6 @@ from pathlib import Path
 from time import perf_counter
 from typing import Any, Final
 
-from agent.etcd import lazy_library as lib
 from agent.etcd.channels import Link
 from agent.etcd.errors import AUTHENTICATION, needs_token
 from agent.model.faults import Unavailable
@@ -35,6 +34,7 @@ from agent.model.known import UnknownReason
 from agent.model.limits import PASSWORD
 from agent.model.settings.lockout import LoginRefused
 from agent.system.durable_files import explained
+lazy from agent.etcd.library import etcdrpc, grpc
 
 Metadata = tuple[tuple[str, str], ...]
 
@@ -166,7 +166,7 @@ class Tokens:
         """
         try:
             self._by_endpoint[link.endpoint] = self._request_token(link, login, timeout)
-        except lib.grpc.RpcError as error:
+        except grpc.RpcError as error:
             details = error.details() or ""
             if details.endswith(AUTH_DISABLED):
                 return True  # resend without a token: 3.4 rejects an old one even while authentication is off
@@ -187,7 +187,7 @@ class Tokens:
 
     def _request_token(self, link: Link, login: Login, timeout: timedelta) -> str:
         """Log in at this member, and return the token. gRPC's errors are not translated."""
-        request = lib.etcdrpc.AuthenticateRequest(name=login.user, password=login.password())
+        request = etcdrpc.AuthenticateRequest(name=login.user, password=login.password())
         answer = link.authenticate.call(request, timeout=max(0.0, timeout.total_seconds()))
         self._newest = str(answer.token)
         self._clusters[link.endpoint] = int(answer.header.cluster_id)
@@ -199,7 +199,7 @@ class Tokens:
         # the tokens that were issued before it joined.
         if self._newest in ("", failed_token) and self._voter is not None and perf_counter() > self._borrow_after:
             self._borrow_after = perf_counter() + RETRY_PAUSE.total_seconds()
-            with suppress(lib.grpc.RpcError, ValueError):  # the voter or its channel is gone: a later call retries
+            with suppress(grpc.RpcError, ValueError):  # the voter or its channel is gone: a later call retries
                 self._request_token(self._voter, login, timeout)
 
         if not self._newest:

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
-from agent.etcd import lazy_library as lib
 from agent.etcd.protobuf_fields import bytes_fields
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
@@ -25,8 +24,9 @@ from agent.model.known import UnknownReason
 from agent.model.limits import PEM_FILE
 from agent.model.settings.shared_settings import is_tls
 from agent.system import bounded_reads, tls_contexts
+lazy from agent.etcd.library import Etcd3Client, etcdrpc, grpc, wire
 
-if TYPE_CHECKING:  # not through `lib`: in Python 3.15 a dataclass looks up its fields' types, and so would load gRPC
+if TYPE_CHECKING:  # not `lazy`: a dataclass would load the types of its fields at once
     from grpc import UnaryStreamMultiCallable, UnaryUnaryMultiCallable
 
 
@@ -142,7 +142,7 @@ class Link:
     def __init__(self, endpoint: ClientUrl, tls: TlsFiles | None, limits: MessageLimits = SMALL_MESSAGES) -> None:
         self.endpoint = endpoint
         files = _tls_arguments(endpoint, tls)
-        self._client = lib.Etcd3Client(**_address_of(endpoint), **files, grpc_options=(*OPTIONS, *limits))
+        self._client = Etcd3Client(**_address_of(endpoint), **files, grpc_options=(*OPTIONS, *limits))
         kv = self._client.kvstub
         cluster = self._client.clusterstub
         maintenance = self._client.maintenancestub
@@ -158,17 +158,15 @@ class Link:
         self.hash_kv: Method[Any, Any] = Method("HashKV", maintenance.HashKV)
         self.compact: Method[Any, Any] = Method("Compact", kv.Compact)
         self.defragment: Method[Any, Any] = Method("Defragment", maintenance.Defragment)
-        self.authenticate = self._unary(
-            "Auth/Authenticate", lib.etcdrpc.AuthenticateRequest, lib.etcdrpc.AuthenticateResponse
-        )
+        self.authenticate = self._unary("Auth/Authenticate", etcdrpc.AuthenticateRequest, etcdrpc.AuthenticateResponse)
 
         # The calls with messages from wire.proto, for fields that python-etcd3 lacks.
-        self.status = self._unary("Maintenance/Status", lib.wire.StatusRequest, lib.wire.StatusResponse)
-        self.downgrade = self._unary("Maintenance/Downgrade", lib.wire.DowngradeRequest, lib.wire.DowngradeResponse)
-        self.member_list = self._unary("Cluster/MemberList", lib.wire.MemberListRequest, lib.wire.MemberListResponse)
-        self.member_add = self._unary("Cluster/MemberAdd", lib.wire.MemberAddRequest, lib.wire.MemberAddResponse)
+        self.status = self._unary("Maintenance/Status", wire.StatusRequest, wire.StatusResponse)
+        self.downgrade = self._unary("Maintenance/Downgrade", wire.DowngradeRequest, wire.DowngradeResponse)
+        self.member_list = self._unary("Cluster/MemberList", wire.MemberListRequest, wire.MemberListResponse)
+        self.member_add = self._unary("Cluster/MemberAdd", wire.MemberAddRequest, wire.MemberAddResponse)
         self.member_promote = self._unary(
-            "Cluster/MemberPromote", lib.wire.MemberPromoteRequest, lib.wire.MemberPromoteResponse
+            "Cluster/MemberPromote", wire.MemberPromoteRequest, wire.MemberPromoteResponse
         )
 
         # Decoded by hand, because protobuf would copy each of these large messages twice.
@@ -176,7 +174,7 @@ class Link:
             "Snapshot",
             self._client.channel.unary_stream(
                 "/etcdserverpb.Maintenance/Snapshot",
-                request_serializer=lib.etcdrpc.SnapshotRequest.SerializeToString,
+                request_serializer=etcdrpc.SnapshotRequest.SerializeToString,
                 response_deserializer=_blob_of,
             ),
         )
@@ -185,15 +183,15 @@ class Link:
         """Return the Watch call for a single request. etcd goes on sending after the client's side has ended."""
         call = self._client.channel.unary_stream(
             "/etcdserverpb.Watch/Watch",
-            request_serializer=lib.etcdrpc.WatchRequest.SerializeToString,
-            response_deserializer=lib.etcdrpc.WatchResponse.FromString,
+            request_serializer=etcdrpc.WatchRequest.SerializeToString,
+            response_deserializer=etcdrpc.WatchResponse.FromString,
         )
         return Stream("Watch", call)
 
     def auth(self, name: str) -> Method[bytes, Any]:
         """Return a call that manages users. Its request is given as bytes: python-etcd3's classes lack newer fields."""
         # UserAdd answers with AuthUserAddResponse, and AuthEnable with AuthEnableResponse.
-        answer = getattr(lib.etcdrpc, f"Auth{name.removeprefix('Auth')}Response")
+        answer = getattr(etcdrpc, f"Auth{name.removeprefix('Auth')}Response")
         path = f"/etcdserverpb.Auth/{name}"
         return Method(name, self._client.channel.unary_unary(path, response_deserializer=answer.FromString))
 
@@ -201,7 +199,7 @@ class Link:
         self, path: str, request: type[Request], answer: type[Answer]
     ) -> Method[Request, Answer]:
         """Return the call at this path, such as `Cluster/MemberAdd`, with these message types."""
-        call: lib.grpc.UnaryUnaryMultiCallable[Request, Answer] = self._client.channel.unary_unary(
+        call: grpc.UnaryUnaryMultiCallable[Request, Answer] = self._client.channel.unary_unary(
             f"/etcdserverpb.{path}",
             request_serializer=request.SerializeToString,  # type: ignore[attr-defined]
             response_deserializer=answer.FromString,  # type: ignore[attr-defined]

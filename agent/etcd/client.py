@@ -2,7 +2,7 @@
 
 A parameter `endpoint` is the client URL of the member to ask. A `Link` is the gRPC channel to one endpoint. Most calls
 share the links of a pool. A snapshot or a defragmentation opens a *dedicated* link, which the pool cannot close.
-`lib.etcdrpc` has python-etcd3's messages, and `lib.wire` (from `wire.proto`) has what those lack.
+`etcdrpc` has python-etcd3's messages, and `wire` (from `wire.proto`) has what those lack.
 
 A failed call raises Refused if etcd certainly did nothing, and otherwise Unavailable (see `agent.etcd.errors`).
 
@@ -22,7 +22,6 @@ from functools import partial
 from time import perf_counter
 from typing import Any, ClassVar
 
-from agent.etcd import lazy_library as lib
 from agent.etcd.auth import AUTH_DISABLED, Login, Tokens
 from agent.etcd.channels import (
     BATCH_SIZE,
@@ -50,6 +49,7 @@ from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import counted
 from agent.system.signals import interrupt_deferred
+lazy from agent.etcd.library import etcdrpc, grpc, wire
 
 BATCH_DEADLINES = 4
 """The number of Status deadlines after which no new batch starts. It bounds a round if many endpoints hang."""
@@ -108,7 +108,7 @@ class EtcdClient:
     def status(self, endpoint: ClientUrl) -> MemberStatus:
         """Return the member's own status. Works without a leader."""
         link = self._links.to(endpoint)
-        response = self._call(link, link.status, lib.wire.StatusRequest(), self._deadlines.status)
+        response = self._call(link, link.status, wire.StatusRequest(), self._deadlines.status)
         return self._noted_status(endpoint, response)
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
@@ -204,11 +204,11 @@ class EtcdClient:
         """
         link = self._links.to(endpoint)
         end = perf_counter() + self._deadlines.read.total_seconds()
-        cheapest = lib.etcdrpc.RangeRequest(key=b"\0", count_only=True)  # the cheapest linearizable read
+        cheapest = etcdrpc.RangeRequest(key=b"\0", count_only=True)  # the cheapest linearizable read
         read = self._call(link, link.range, cheapest, self._deadlines.read)
 
         time_left = timedelta(seconds=end - perf_counter())
-        listed = self._call(link, link.member_list, lib.wire.MemberListRequest(linearizable=True), time_left)
+        listed = self._call(link, link.member_list, wire.MemberListRequest(linearizable=True), time_left)
 
         # The read vouches only for the member that served it. A proxy may have sent the two calls to different members.
         if _responder(read) != _responder(listed):
@@ -225,9 +225,9 @@ class EtcdClient:
         """Return the same list as `local_member_list`, but with each member's client URLs."""
         return tuple(map(_member_from, self._applied_members(endpoint)))
 
-    def _applied_members(self, endpoint: ClientUrl) -> Sequence[lib.wire.Member]:
+    def _applied_members(self, endpoint: ClientUrl) -> Sequence[wire.Member]:
         link = self._links.to(endpoint)
-        request = lib.wire.MemberListRequest(linearizable=False)
+        request = wire.MemberListRequest(linearizable=False)
         return list(self._call(link, link.member_list, request, self._deadlines.read).members)
 
     # ---- the metrics pages -------------------------------------------------------------------------------------------
@@ -270,7 +270,7 @@ class EtcdClient:
 
     def _alarms(self, endpoint: ClientUrl, deadline: timedelta) -> tuple[Alarm, ...]:
         link = self._links.to(endpoint)
-        request = lib.etcdrpc.AlarmRequest(action=lib.etcdrpc.AlarmRequest.GET)
+        request = etcdrpc.AlarmRequest(action=etcdrpc.AlarmRequest.GET)
         return tuple(_alarm_from(alarm) for alarm in self._call(link, link.alarm, request, deadline).alarms)
 
     def disarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
@@ -283,17 +283,17 @@ class EtcdClient:
 
     def _set_alarm(self, endpoint: ClientUrl, alarm: Alarm, *, active: bool) -> None:
         link = self._links.to(endpoint)
-        request = lib.etcdrpc.AlarmRequest(
-            action=lib.etcdrpc.AlarmRequest.ACTIVATE if active else lib.etcdrpc.AlarmRequest.DEACTIVATE,
+        request = etcdrpc.AlarmRequest(
+            action=etcdrpc.AlarmRequest.ACTIVATE if active else etcdrpc.AlarmRequest.DEACTIVATE,
             memberID=alarm.member,
-            alarm=lib.etcdrpc.AlarmType.Value(alarm.kind),
+            alarm=etcdrpc.AlarmType.Value(alarm.kind),
         )
         self._call(link, link.alarm, request, self._deadlines.change)
 
     def compact(self, endpoint: ClientUrl, revision: int) -> None:
         """Compact the cluster's history up to the revision, and wait until this member has finished. Idempotent."""
         link = self._links.to(endpoint)
-        request = lib.etcdrpc.CompactionRequest(revision=revision, physical=True)
+        request = etcdrpc.CompactionRequest(revision=revision, physical=True)
         try:
             self._call(link, link.compact, request, self._deadlines.compact)
         except Refused as refusal:
@@ -310,7 +310,7 @@ class EtcdClient:
         deadline = self._deadlines.defragment * max(1, most_bytes / 4e9)
         link = self._links.dedicated(endpoint)
         try:
-            self._call(link, link.defragment, lib.etcdrpc.DefragmentRequest(), deadline)
+            self._call(link, link.defragment, etcdrpc.DefragmentRequest(), deadline)
         finally:
             link.close()
 
@@ -321,7 +321,7 @@ class EtcdClient:
         The member applies nothing meanwhile.
         """
         link = self._links.to(endpoint)
-        request = lib.etcdrpc.HashKVRequest(revision=revision)
+        request = etcdrpc.HashKVRequest(revision=revision)
         response = self._call(link, link.hash_kv, request, self._deadlines.count)
         return HashKv(response.hash, response.compact_revision, revision or response.header.revision)
 
@@ -342,7 +342,7 @@ class EtcdClient:
     def authenticates(self, endpoint: ClientUrl) -> bool:
         """Return whether authentication is on, by a login without a name. AuthStatus would write to the raft log."""
         link = self._links.to(endpoint)
-        nameless = lib.etcdrpc.AuthenticateRequest()
+        nameless = etcdrpc.AuthenticateRequest()
         try:
             self._call(link, link.authenticate, nameless, self._deadlines.read)
         except Unavailable as fault:
@@ -391,14 +391,14 @@ class EtcdClient:
     def require_revision(self, endpoint: ClientUrl, revision: int) -> None:
         """Raise Refused if the revision is compacted or in the future. It reads one key."""
         link = self._links.to(endpoint)
-        request = lib.etcdrpc.RangeRequest(key=b"\0", count_only=True, serializable=True, revision=revision)
+        request = etcdrpc.RangeRequest(key=b"\0", count_only=True, serializable=True, revision=revision)
         self._call(link, link.range, request, self._deadlines.read)
 
     def count_keys(self, endpoint: ClientUrl, revision: int) -> int:
         """Return this member's key count at the revision (0: the current one). Raise Refused like `hash_kv`."""
         link = self._links.to(endpoint)
         # The range from a zero byte to a zero byte is etcd's notation for all keys.
-        request = lib.etcdrpc.RangeRequest(
+        request = etcdrpc.RangeRequest(
             key=b"\0", range_end=b"\0", count_only=True, serializable=True, revision=revision
         )
         return int(self._call(link, link.range, request, self._deadlines.count).count)
@@ -416,7 +416,7 @@ class EtcdClient:
         result = "ok"
         try:
             yield from self._snapshot_chunks(link)
-        except lib.grpc.RpcError as error:
+        except grpc.RpcError as error:
             fault = translate_rpc_error(f"Snapshot at {endpoint}", error)
             result = "refused" if isinstance(fault, Refused) else fault.unknown.why.value
             raise fault from error
@@ -435,7 +435,7 @@ class EtcdClient:
         timeout = self._deadlines.progress
         try:
             yield from snapshot_chunks(link, timeout, self._tokens.metadata(link.endpoint))
-        except lib.grpc.RpcError as error:
+        except grpc.RpcError as error:
             try:
                 renewed = self._tokens.renew(link, error, timeout)
             except Unavailable as fault:
@@ -453,7 +453,7 @@ class EtcdClient:
     def add_learner(self, endpoint: ClientUrl, peer_url: PeerUrl) -> MemberId:
         """Add a learner and return its ID. etcd refuses until the member has been connected to its voters for 5 s."""
         link = self._links.to(endpoint)
-        request = lib.wire.MemberAddRequest(peerURLs=[peer_url], isLearner=True)
+        request = wire.MemberAddRequest(peerURLs=[peer_url], isLearner=True)
         try:
             answer = self._call(link, link.member_add, request, self._deadlines.change)
         except Refused as refusal:
@@ -468,28 +468,28 @@ class EtcdClient:
     def promote(self, endpoint: ClientUrl, member: MemberId) -> None:
         """Promote a learner to voter, preferably through the leader. Refused until the learner has caught up."""
         link = self._links.to(endpoint)
-        self._call(link, link.member_promote, lib.wire.MemberPromoteRequest(ID=member), self._deadlines.change)
+        self._call(link, link.member_promote, wire.MemberPromoteRequest(ID=member), self._deadlines.change)
 
     def remove(self, endpoint: ClientUrl, member: MemberId) -> None:
         """Remove a member. Refused with "member not found" if it is already removed."""
         link = self._links.to(endpoint)
-        self._call(link, link.member_remove, lib.etcdrpc.MemberRemoveRequest(ID=member), self._deadlines.change)
+        self._call(link, link.member_remove, etcdrpc.MemberRemoveRequest(ID=member), self._deadlines.change)
 
     def move_leader(self, endpoint: ClientUrl, to: MemberId) -> None:
         """Transfer leadership and wait until `to` is the leader. Refused unless the endpoint is the leader."""
         link = self._links.to(endpoint)
-        self._call(link, link.move_leader, lib.etcdrpc.MoveLeaderRequest(targetID=to), self._deadlines.change)
+        self._call(link, link.move_leader, etcdrpc.MoveLeaderRequest(targetID=to), self._deadlines.change)
 
     def update_peer_url(self, endpoint: ClientUrl, member: MemberId, peer_url: PeerUrl) -> None:
         """Replace a voter's peer URLs. Never use it on a learner: before 3.5.31, etcd turns that into a voter."""
         link = self._links.to(endpoint)
-        request = lib.etcdrpc.MemberUpdateRequest(ID=member, peerURLs=[peer_url])
+        request = etcdrpc.MemberUpdateRequest(ID=member, peerURLs=[peer_url])
         self._call(link, link.member_update, request, self._deadlines.change)
 
     def enable_downgrade(self, endpoint: ClientUrl, to: Minor) -> None:
         """Lower the cluster version. Refused unless `to` is exactly one minor version below it."""
         link = self._links.to(endpoint)
-        request = lib.wire.DowngradeRequest(action=lib.wire.DowngradeRequest.ENABLE, version=f"{dotted(to)}.0")
+        request = wire.DowngradeRequest(action=wire.DowngradeRequest.ENABLE, version=f"{dotted(to)}.0")
         self._call(link, link.downgrade, request, self._deadlines.change)
 
     def cancel_downgrade(self, endpoint: ClientUrl) -> None:
@@ -499,7 +499,7 @@ class EtcdClient:
         the call is repeated, and etcd then reports that there is no downgrade.
         """
         link = self._links.to(endpoint)
-        request = lib.wire.DowngradeRequest(action=lib.wire.DowngradeRequest.CANCEL)
+        request = wire.DowngradeRequest(action=wire.DowngradeRequest.CANCEL)
         try:
             try:
                 self._call(link, link.downgrade, request, self._deadlines.read)
@@ -544,7 +544,7 @@ class EtcdClient:
 
         try:
             return send() if first is None else first()
-        except lib.grpc.RpcError as error:
+        except grpc.RpcError as error:
             if not self._tokens.renew(link, error, timedelta(seconds=end - perf_counter())):
                 raise
         return send()
@@ -554,17 +554,17 @@ class EtcdClient:
         link = link_to(endpoint)
         started = perf_counter()
         deadline = self._deadlines.status
-        request = lib.wire.StatusRequest()
+        request = wire.StatusRequest()
         metadata = self._tokens.metadata(endpoint)
         with _translate_closed_channel(link):
             future = link.status.call.future(request, timeout=deadline.total_seconds(), metadata=metadata)
 
-        def wait() -> lib.wire.StatusResponse:
+        def wait() -> wire.StatusResponse:
             return self._send_with_login(link, link.status, request, deadline, first=future.result)
 
         return lambda: self._noted_status(endpoint, self._await_and_report(link, link.status, started, wait))
 
-    def _noted_status(self, endpoint: ClientUrl, response: lib.wire.StatusResponse) -> MemberStatus:
+    def _noted_status(self, endpoint: ClientUrl, response: wire.StatusResponse) -> MemberStatus:
         """Convert a Status response, and drop the endpoint's login token if another cluster now answers there."""
         self._tokens.note_cluster(endpoint, response.header.cluster_id)
         return _status_from(endpoint, response)
@@ -576,7 +576,7 @@ class EtcdClient:
         try:
             with _translate_closed_channel(link):
                 answer = wait()
-        except lib.grpc.RpcError as error:
+        except grpc.RpcError as error:
             # Status needs no quorum, so a member that does not answer it has exited, is frozen, or is held up by the
             # login token. etcd waits for the raft index that a token names, and a token from an earlier cluster may
             # name an index far ahead. So the token is dropped, and a later call logs in again if it must.
@@ -600,12 +600,12 @@ def _translate_closed_channel(link: Link) -> Iterator[None]:
         raise Unavailable(UnknownReason.UNREACHABLE, f"{link.endpoint}: {error}") from error
 
 
-def _responder(answer: lib.wire.MemberListResponse) -> tuple[int, int]:
+def _responder(answer: wire.MemberListResponse) -> tuple[int, int]:
     """Return the cluster and the member that gave this answer. Any response of etcd has that header."""
     return answer.header.cluster_id, answer.header.member_id
 
 
-def _status_from(endpoint: ClientUrl, response: lib.wire.StatusResponse) -> MemberStatus:
+def _status_from(endpoint: ClientUrl, response: wire.StatusResponse) -> MemberStatus:
     """Convert a Status response. Raise Unavailable if it lacks the member ID or the cluster ID."""
     if not response.header.member_id or not response.header.cluster_id:
         raise Unavailable(UnknownReason.MALFORMED, f"Status at {endpoint}: no member ID in the answer: is it a proxy?")
@@ -627,7 +627,7 @@ def _status_from(endpoint: ClientUrl, response: lib.wire.StatusResponse) -> Memb
     )
 
 
-def _entry_from(member: lib.wire.Member) -> MemberEntry:
+def _entry_from(member: wire.Member) -> MemberEntry:
     return MemberEntry(
         MemberId(member.ID), member.name, tuple(PeerUrl(url) for url in member.peerURLs), member.isLearner
     )
@@ -635,12 +635,12 @@ def _entry_from(member: lib.wire.Member) -> MemberEntry:
 
 def _alarm_from(alarm: Any) -> Alarm:
     try:
-        return Alarm(MemberId(alarm.memberID), AlarmKind(lib.etcdrpc.AlarmType.Name(alarm.alarm)))
+        return Alarm(MemberId(alarm.memberID), AlarmKind(etcdrpc.AlarmType.Name(alarm.alarm)))
     except ValueError as error:
         raise Unavailable(UnknownReason.MALFORMED, f"unknown alarm type: {alarm.alarm}") from error
 
 
-def _member_from(member: lib.wire.Member) -> Member:
+def _member_from(member: wire.Member) -> Member:
     return Member(
         MemberId(member.ID),
         member.name,

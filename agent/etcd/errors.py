@@ -14,10 +14,10 @@ with grpcio 1.85. `tests/etcd/test_client.py` provokes them.
 from dataclasses import dataclass
 from typing import Any
 
-from agent.etcd import lazy_library as lib
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.settings.lockout import LoginRefused
+lazy from agent.etcd.library import grpc
 
 # The messages of etcd itself. Those of gRPC follow further down.
 # The first two have names because `give-back` looks for them in a refusal.
@@ -125,7 +125,7 @@ BY_CODE = {
 }
 
 
-def classify(code: lib.grpc.StatusCode, details: str) -> Classification:
+def classify(code: grpc.StatusCode, details: str) -> Classification:
     """Return why a call failed. A known text takes precedence over the code, and an unknown code gives FAILED."""
     if details.startswith(REFUSALS):
         return DENIED
@@ -170,7 +170,7 @@ def translate_rpc_error(doing: str, error: Any) -> Unavailable | Refused:
     return translate_error(doing, error.code(), error.details() or "")
 
 
-def translate_error(doing: str, code: lib.grpc.StatusCode, details: str) -> Unavailable | Refused:
+def translate_error(doing: str, code: grpc.StatusCode, details: str) -> Unavailable | Refused:
     """Return the error to raise. Its text is `doing`, such as "Status at URL", and the relevant part of the details."""
     classified = classify(code, details)
     # gRPC reports a failed connection as "failed to connect to all addresses; last error: CAUSE".

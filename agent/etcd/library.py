@@ -2,6 +2,9 @@
 
 gRPC's log is off unless the operator enables it, which must be settled before the first import. It writes up to four
 lines to stderr per failed handshake, and the agent receives the same text as an error.
+
+Import it with `lazy`. It takes a quarter of the agent's start time, and an initial member has no etcd to call until it
+has started one.
 """
 
 import os

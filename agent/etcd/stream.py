@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from datetime import timedelta
 from time import perf_counter
 
-from agent.etcd import lazy_library as lib
 from agent.etcd.auth import Metadata
 from agent.etcd.channels import Link
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
+lazy from agent.etcd.library import etcdrpc, grpc
 
 CHECKS_PER_TIMEOUT = 10
 """The number of checks per timeout. A stalled stream is cancelled at most 10% late."""
@@ -24,7 +24,7 @@ def snapshot_chunks(link: Link, timeout: timedelta, metadata: Metadata = ()) -> 
 
     `link` is the connection to one member, and `metadata` carries the login. `timeout` applies to each chunk.
     """
-    call = link.snapshot.call(lib.etcdrpc.SnapshotRequest(), metadata=metadata)
+    call = link.snapshot.call(etcdrpc.SnapshotRequest(), metadata=metadata)
     watcher = _Watcher(call, timeout.total_seconds())
     try:
         while True:
@@ -34,7 +34,7 @@ def snapshot_chunks(link: Link, timeout: timedelta, metadata: Metadata = ()) -> 
                 return
             if chunk:
                 yield chunk
-    except lib.grpc.RpcError as error:
+    except grpc.RpcError as error:
         # If the watcher has cancelled the call, gRPC reports only a cancellation. Name the real cause.
         if watcher.timed_out:
             message = f"Snapshot at {link.endpoint}: no data arrived for {timeout.total_seconds():.0f} s"
@@ -51,7 +51,7 @@ class _Watcher:
     It is entered again for each chunk. One thread watches all these blocks, until the owner sets `done`.
     """
 
-    def __init__(self, call: lib.grpc.Call, seconds: float) -> None:
+    def __init__(self, call: grpc.Call, seconds: float) -> None:
         self.timed_out = False
         self.done = threading.Event()  # ends the thread
         self._since: float | None = None  # when the current `with` block began; None: outside of one

@@ -14,6 +14,7 @@ import struct
 import sys
 import weakref
 from pathlib import Path
+lazy import ctypes
 
 # The kernel's constants, under the names that its headers give them.
 SYS_PIDFD_SEND_SIGNAL, SYS_PIDFD_OPEN, SYS_MOUNT_SETATTR = 424, 434, 442  # the same on x86 and Arm
@@ -162,8 +163,6 @@ def _call(function: str, *arguments: int | bytes) -> int:
 
     Numbers are passed as `long`, which is what `syscall` reads. So 0 also serves as a null pointer.
     """
-    import ctypes
-
     passed = (argument if isinstance(argument, bytes) else ctypes.c_long(argument) for argument in arguments)
     library = ctypes.CDLL(None, use_errno=True)
     if not hasattr(library, function):

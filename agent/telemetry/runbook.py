@@ -11,12 +11,10 @@ from functools import cache
 from html import escape
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy from markdown_it.token import Token
 
 from agent.telemetry.runbook_source import RUNBOOK, files, markdown, parse, short_link, words
-
-if TYPE_CHECKING:
-    from markdown_it.token import Token
 
 _STYLE = """
 :root { color-scheme: light dark; --text: #1f2328; --page: #fff; --box: #f3f5f7; --line: #d0d7de; --link: #0757ba;

@@ -8,12 +8,11 @@ from collections import Counter
 from functools import cache
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from markdown_it import MarkdownIt
-    from markdown_it.rules_inline import StateInline
-    from markdown_it.token import Token
+# An agent loads the library only once a page is asked for.
+lazy from markdown_it import MarkdownIt
+lazy from markdown_it.rules_inline import StateInline
+lazy from markdown_it.token import Token
 
 RUNBOOK = "operate.md"
 FIRST_PAGE = "on-call.md"
@@ -50,8 +49,6 @@ def short_link(link: str) -> str | None:
 
 def markdown() -> MarkdownIt:
     """Return a parser for GitHub's Markdown that treats HTML as text."""
-    from markdown_it import MarkdownIt  # late, so that an agent loads it only once a page is asked for
-
     parser = MarkdownIt("commonmark", {"html": False}).enable(["table", "strikethrough"])
     parser.inline.ruler.push("anchor", _anchor)
     return parser

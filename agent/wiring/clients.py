@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from copy import copy
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from agent.aws.ebs import Ebs
 from agent.aws.errors import ApiCall
@@ -54,8 +54,10 @@ from agent.wiring.place import may_be_an_instance, may_be_ec2
 from agent.wiring.sessions import find_region, new_retries, open_session
 from agent.wiring.tls_files import client_tls_files
 
-if TYPE_CHECKING:
-    from agent.tls.authorities import AuthorityStore
+# Only TLS needs the library cryptography, which costs memory.
+lazy from agent.tls.authorities import AuthorityStore
+lazy from agent.tls.shut_out_clients import marked
+lazy from agent.wiring.operator_tls import operator_tls_files
 
 
 class Wiring:
@@ -201,9 +203,7 @@ class Wiring:
 
     @cached_property
     def authorities(self) -> AuthorityStore:
-        """The store for `tls.mode = "ca"`. It is imported late, because the signing library costs memory."""
-        from agent.tls.authorities import AuthorityStore
-
+        """The store for `tls.mode = "ca"`."""
         settings = self.settings
         path = settings.authority_path
         key = settings.tls.kms_key_id
@@ -266,8 +266,6 @@ class Wiring:
         """Read the records of clients' certificates, and mark those whose CA is no longer trusted."""
         if not (records := self.client_store.records()):
             return records
-        from agent.tls.shut_out_clients import marked  # late, because the signing library costs memory
-
         # Credentials that may not read the CAs in Parameter Store fall back to the CAs that the agents have published.
         return marked(records, self.authorities, self.publications.newest)
 
@@ -382,8 +380,6 @@ class Wiring:
             # on this machine, or if it is an instance, whose agent is going to issue them.
             if own is None or settings.tls.mode != "ca" or os.access(own.ca, os.F_OK) or self.me is not OPERATOR:
                 return own
-        from agent.wiring.operator_tls import operator_tls_files  # late, because the signing library costs memory
-
         return operator_tls_files(settings, lambda: self.authorities, self.clock.wall)
 
     def agent_address(self, address: str) -> str:

@@ -15,6 +15,9 @@ from agent.system import bounded_reads
 from agent.system.clock import SystemClock
 from agent.wiring.tls_files import client_tls_files
 
+# Only TLS needs the library cryptography, which costs memory.
+lazy from agent.tls.signing import common_name_of
+
 
 def credentials_of(settings: Settings, files: TlsFiles | None = None) -> Credentials:
     """Return as which users this process reaches etcd, by its certificate and by its password, as their files are now.
@@ -29,8 +32,6 @@ def credentials_of(settings: Settings, files: TlsFiles | None = None) -> Credent
     password = login(settings)
 
     if files is not None and files.cert is not None:
-        from agent.tls.signing import common_name_of  # late, because the signing library costs memory
-
         try:
             if files.prepare is not None:
                 files.prepare()  # an operator's certificate is written only on demand

@@ -11,7 +11,6 @@ import os
 import threading
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent import __version__
 from agent.archive.shipper import Shipper
@@ -55,8 +54,9 @@ from agent.wiring.other_agents import HttpAgents
 from agent.wiring.sessions import new_retries
 from agent.wiring.tls_files import certificate_sets, client_tls_files, operators_authorities, server_tls_files
 
-if TYPE_CHECKING:
-    from agent.tls.certificates import InstanceCertificates
+# Only TLS needs the library cryptography, which costs memory.
+lazy from agent.tls.certificates import CertifiedInstance, InstanceCertificates
+lazy from agent.tls.probe import HandshakeProbe
 
 
 def wire(settings: Settings, counter: CallCounter | None = None, stop: threading.Event | None = None) -> InstanceWiring:
@@ -268,8 +268,6 @@ class InstanceWiring(Wiring):
         settings = self.settings
         if not settings.tls.uses("ca"):
             return None
-        from agent.tls.certificates import CertifiedInstance, InstanceCertificates  # late: signing costs memory
-
         return InstanceCertificates(
             certificate_sets(settings),
             self.authorities,
@@ -288,8 +286,6 @@ def _tls_probe(settings: Settings) -> TlsProbe | None:
     agent = client_tls_files(settings)
     if etcd is None or agent is None:
         return None
-    from agent.tls.probe import HandshakeProbe
-
     tls = settings.tls
     within = settings.timing.etcd_status_timeout
     return HandshakeProbe(etcd, agent, within, self_issued=tls.mode == "ca", operators_bundles=tls.uses("files"))

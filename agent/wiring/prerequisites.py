@@ -8,7 +8,6 @@ neither, its function raises, and `read_prerequisites` makes that part Unknown.
 """
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from agent.aws.errors import KeyRefused
 from agent.aws.launches import launches_of
@@ -19,8 +18,9 @@ from agent.model.host.certificates import Authorities
 from agent.model.known import Unknown, UnknownReason
 from agent.wiring.clients import Wiring
 
-if TYPE_CHECKING:
-    from agent.tls.authorities import AuthorityStore
+# Only TLS needs the library cryptography, which costs memory.
+lazy from agent.tls.authorities import AuthorityStore, InvalidAuthority
+lazy from agent.tls.certificates import read_issued
 
 
 def read_prerequisites(clients: Wiring, groups: Collection[str]) -> Prerequisites:
@@ -58,8 +58,6 @@ def _fault_of_own_authority(clients: Wiring) -> str:
     """Return `authority_fault` for the CAs that this machine's certificates are from, or "" if it has none."""
     if not clients.settings.tls.uses("ca") or clients.data_root is None:
         return ""
-    from agent.tls.certificates import read_issued  # late, because the signing library costs memory
-
     # Only issued certificates prove that there was a CA: a new cluster has none yet.
     issued = read_issued(clients.data_root)
     if issued is None:
@@ -69,8 +67,6 @@ def _fault_of_own_authority(clients: Wiring) -> str:
 
 def authority_fault(store: AuthorityStore, in_use: Authorities, *, by_a_person: bool) -> str:
     """Return why a new instance could not issue certificates that the members accept, or ""."""
-    from agent.tls.authorities import InvalidAuthority  # late, because the signing library costs memory
-
     try:
         stored = store.authorities()
         # A rotation only raises the number of the issuing CA. So a higher number than `in_use` has is no fault.

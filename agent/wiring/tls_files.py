@@ -8,7 +8,6 @@ With `tls.mode = "ca"` the agent issues them, and with "files" the operator prov
 
 import os
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from agent.etcd.channels import TlsFiles
 from agent.host.etcd_launch import ServerTls
@@ -16,8 +15,9 @@ from agent.model.etcd.risky_flags import ISSUED_KEYS, KeyKind
 from agent.settings.schema import Settings
 from agent.tls.certificate_sets import CertificateSets, state_directory
 
-if TYPE_CHECKING:
-    from agent.tls.certificates import OperatorsAuthorities
+# Only TLS needs the library cryptography, which costs memory.
+lazy from agent.tls.certificates import OperatorsAuthorities, client_tls, server_tls, trusting_both
+lazy from agent.tls.files import key_kind_in
 
 
 def certificate_sets(settings: Settings) -> CertificateSets:
@@ -34,8 +34,6 @@ def operators_authorities(settings: Settings) -> OperatorsAuthorities | None:
     # Valid settings have these two paths exactly if `tls.mode` or `tls.also` is "files".
     if not tls.uses("ca") or tls.ca is None or tls.peer_ca is None:
         return None
-    from agent.tls.certificates import OperatorsAuthorities
-
     return OperatorsAuthorities(tls.ca, tls.peer_ca)
 
 
@@ -46,8 +44,6 @@ def client_tls_files(settings: Settings) -> TlsFiles | None:
         return None
     if settings.tls.mode == "ca":
         # The agent has its own client certificate. It trusts the same CAs as etcd, which may be those of both modes.
-        from agent.tls.certificates import client_tls
-
         return replace(client_tls(settings.etcd.data_root), ca=server.ca)
 
     # In the mode `files`, the agent presents etcd's own certificate. With `tls.also = "ca"`, `server.ca` is a bundle of
@@ -60,8 +56,6 @@ def server_tls_files(settings: Settings) -> ServerTls | None:
     files = _files_of_mode(settings)
     if files is None or operators_authorities(settings) is None:
         return files
-    from agent.tls.certificates import trusting_both
-
     # Both modes are in use. etcd keeps the certificates of `tls.mode`, but trusts bundles with the CAs of both.
     return trusting_both(files, settings.etcd.data_root)
 
@@ -71,8 +65,6 @@ def key_kinds(settings: Settings) -> frozenset[KeyKind]:
 
     A certificate that this machine cannot read is left out.
     """
-    from agent.tls.files import key_kind_in
-
     tls = settings.tls
     issued = ISSUED_KEYS if tls.uses("ca") else frozenset()
     of_operator = (key_kind_in(path) for path in (tls.cert, tls.peer_cert) if path and tls.mode == "files")
@@ -83,8 +75,6 @@ def _files_of_mode(settings: Settings) -> ServerTls | None:
     """Return etcd's files by `tls.mode` alone, without the CAs of `tls.also`. None: there is no TLS."""
     tls = settings.tls
     if tls.mode == "ca":
-        from agent.tls.certificates import server_tls
-
         return server_tls(settings.etcd.data_root)
 
     # The validation of the settings requires all six paths in the mode `files`, so the count below is only a safeguard.

@@ -20,6 +20,7 @@ from typing import Any
 
 from agent.model.bucket.generation import RESCUE_OF
 from agent.system import temporary_folder
+from lab.binaries import find_etcd
 from lab.client import Instance, Lab
 from lab.commands.setbacks import alert, exit_of_an_agent, last_lines
 from lab.etcd import members
@@ -39,8 +40,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(args: argparse.Namespace) -> int:
     """Run the demo. Return 0 if no write was lost avoidably, else 1."""
-    from lab.binaries import find_etcd
-
     require_prerequisites()
     spec = LabSpec(instances=3, etcd=find_etcd(args.etcd), leaves_nothing=not args.keep)
     if args.state_dir:

@@ -12,12 +12,15 @@ import textwrap
 import time
 from collections import Counter, deque
 from collections.abc import Callable
-from dataclasses import fields
+from dataclasses import asdict, fields
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import tomllib
 
 from agent.system.layout import table
 from lab.addresses import PROBED_PORTS
+from lab.binaries import find_etcd
+from lab.client import Instance, Lab, Server, clean_up
+from lab.commands import demo
 from lab.etcd.members import NO_LEADER
 from lab.prerequisites import require_prerequisites
 from lab.refusals import help_text
@@ -31,11 +34,14 @@ from lab.spec import (
     LabSpec,
     Pace,
 )
+lazy from agent.settings.kinds import InvalidValue
+lazy from agent.settings.schema import DECLARED
+lazy from lab import old_cluster
+lazy from lab.commands.login import run_on
+lazy from lab.commands.welcome import welcome
+lazy from lab.machines import volume_units
 
-if TYPE_CHECKING:
-    from lab.client import Instance, Lab, Server
-
-    Verbs = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
+type Verbs = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 DESCRIPTION = """\
 Emulates EC2, Auto Scaling, S3 and IMDS, and runs real etcd and the unmodified
@@ -249,8 +255,6 @@ def _count(text: str) -> int:
 
 
 def _add_demo(verbs: Verbs) -> None:
-    from lab.commands import demo
-
     text = "run a demo in a temporary lab: form a cluster, replace the leader, grow, recover"
     demo.add_arguments(_verb(verbs, "demo", text, demo.main, temporary=True))
 
@@ -271,8 +275,6 @@ def main(args: argparse.Namespace) -> int:
 
 
 def _attach(args: argparse.Namespace) -> Lab:
-    from lab.client import Lab
-
     return Lab.attach(args.state_dir)
 
 
@@ -292,19 +294,12 @@ def _passed_on(args: argparse.Namespace) -> list[str]:
 
 
 def _on(args: argparse.Namespace) -> int:
-    from lab.commands.login import run_on
-
     words = _passed_on(args)
     return run_on(_attach(args), args.id, words)
 
 
 def _up(args: argparse.Namespace) -> int:
     """Start a lab, wait for its cluster, and print how to use it. Ctrl-C during the wait takes the lab down."""
-    from lab import old_cluster
-    from lab.binaries import find_etcd
-    from lab.client import Lab
-    from lab.commands.welcome import welcome
-
     if args.old_cluster and args.network != "ipv4":
         raise LabError("--old-cluster needs --network ipv4")
 
@@ -395,11 +390,6 @@ def _overrides(pairs: list[str]) -> dict[str, dict[str, object]]:
 
 def _as_in_a_file(key: str, text: str) -> object:
     """Return the TOML value of a setting's text. An invalid one stays as it is, for the agent to report."""
-    import tomllib
-
-    from agent.settings.kinds import InvalidValue
-    from agent.settings.schema import DECLARED
-
     try:
         kind = DECLARED[key].kind
         return tomllib.loads(f"value = {kind.toml(kind.read_text(text))}")["value"]
@@ -425,8 +415,6 @@ def _status(args: argparse.Namespace) -> int:
 
 
 def _status_json(lab: Lab) -> dict[str, object]:
-    from dataclasses import asdict
-
     found = lab.status()
     for instance in found["instances"]:
         member = lab.member(lab.instance(instance["id"])) if instance["etcd_pids"] else None
@@ -528,8 +516,6 @@ def _etcdctl(args: argparse.Namespace) -> int:
 
 def _log_of(lab: Lab, args: argparse.Namespace) -> tuple[str, Path]:
     """Return the full name of the instance or server, and the wanted log."""
-    from lab.machines import volume_units
-
     if server := lab.servers().get(args.id):
         return server.name, server.log
     instance = lab.instance(args.id)
@@ -552,7 +538,5 @@ def _logs(args: argparse.Namespace) -> int:
 
 
 def _down(args: argparse.Namespace) -> int:
-    from lab.client import clean_up
-
     print("the lab is down" if clean_up(args.state_dir) else f"no lab was up in {args.state_dir}")
     return 0

@@ -19,6 +19,9 @@ from lab.binaries import beside
 from lab.commands.place import Place
 from lab.machines.processes import MARK
 from lab.spec import OPERATOR_KEY, LabError
+lazy from agent.settings import loading
+lazy from lab.commands import curl
+lazy from lab.etcd.access import Access, etcdctl_command
 
 COMMAND = (sys.executable, "-P", "-m", "lab.commands.tools")
 AGENT = "etcd-asg-agent"
@@ -29,8 +32,6 @@ Program = Callable[[Place, list[str]], int]
 
 def _agent(place: Place, words: list[str]) -> int:
     """Run the agent's command line, with the machine's settings file as the default of `--config`."""
-    from agent.settings import loading
-
     if words[:1] == ["lab"]:
         _leave_the_machine(place, words)
     loading.DEFAULT_PATH = place.folder / "config.toml"
@@ -57,8 +58,6 @@ def _etcd_tool(name: str, place: Place, words: list[str]) -> NoReturn:
     wanted = place.etcd if name == "etcd" else beside(place.etcd, name)
     command = [_real(place, wanted, "install it beside the lab's etcd"), *words]
     if name == "etcdctl":
-        from lab.etcd.access import Access, etcdctl_command
-
         access = Access.of(place.folder, os.environ)
         command, environment = etcdctl_command(command[0], access, [access.url(place.address)], words, os.environ)
         os.environ.update(environment)
@@ -66,9 +65,6 @@ def _etcd_tool(name: str, place: Place, words: list[str]) -> NoReturn:
 
 
 def _curl(place: Place, words: list[str]) -> NoReturn:
-    from lab.commands import curl
-    from lab.etcd.access import Access
-
     program = _real(place, "curl", "install it")
     _become(program, *curl.flags(place, Access.of(place.folder, os.environ), words, (*COMMAND, AGENT)), *words)
 

@@ -24,6 +24,10 @@ from agent.settings.problems import SettingsError
 from lab.etcd.members import CLIENT_PORT, Status
 from lab.spec import LabError
 
+# They take half a second, and only a cluster with TLS or a login needs them.
+lazy from agent.wiring.credentials import login
+lazy from agent.wiring.tls_files import client_tls_files
+
 PROBE = ("get", "lab", "--consistency=s")
 """A request that needs a user if authentication is on, but no quorum."""
 
@@ -49,9 +53,6 @@ class Access:
             return cls()
         if settings.tls.mode == "off" and not settings.auth.user:
             return cls(settings.etcd.client_port)
-        from agent.wiring.credentials import login  # takes half a second
-        from agent.wiring.tls_files import client_tls_files
-
         tls = client_tls_files(settings)
         can_issue = settings.tls.mode == "ca"
         return cls(settings.etcd.client_port, tls, login(settings), can_issue, settings.http.tls)

@@ -15,6 +15,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+lazy import tomli_w  # `completion` and `lab --help` import this module, also without the lab's libraries
+
 import agent
 from agent.model.addresses import url_host, url_of
 from agent.tls.certificate_sets import STATE_DIRECTORY
@@ -78,8 +80,6 @@ class Machine:
 
     def power_on(self, now: float) -> None:
         """Boot the machine. The agent starts after the boot delay."""
-        import tomli_w  # late: `completion` and `lab --help` import this module, also without the lab's libraries
-
         self.disk.mkdir(parents=True, exist_ok=True)
         settings = self.configuration()
         self.config.write_text(tomli_w.dumps(settings))

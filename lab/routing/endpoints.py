@@ -18,6 +18,7 @@ from lab.etcd.members import METRICS_PORT
 from lab.machines.machine import ETCD_PORT, Machine
 from lab.routing.balancer import Balancer
 from lab.spec import ACCOUNT, DOMAIN, REGION, ZONE_ID, LabSpec
+lazy from lab.routing import name_server  # only the labs that need dnspython load it
 
 HEALTH_CHECK = {
     "HealthCheckProtocol": "HTTP",
@@ -73,8 +74,6 @@ class Endpoints:
             self.balancer.settle(machines, now, spec.pace)
 
     def _start_name_server(self, aws: str) -> None:
-        from lab.routing import name_server  # only the labs that need dnspython load it
-
         def records() -> Iterator[name_server.Record]:
             if self._aws_name:
                 yield name_server.Record(self._aws_name, "A", BALANCER_TTL_S, (self._block.balancer,))

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
+from agent.cli.main import main
 from lab.aws.ec2.user_data import settings_in
 from lab.client import Lab
 from lab.spec import REGION, LabSpec
@@ -109,8 +110,6 @@ def test_it_replaces_an_instance(applied: Terraform, lab: Lab) -> None:
 def test_the_role_has_exactly_the_policy_that_iam_policy_prints_on_an_instance(
     applied: Terraform, lab: Lab, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    from agent.cli.main import main
-
     versions = lab.aws("ec2").describe_launch_template_versions(
         LaunchTemplateId=lab.aws("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=[NAME])[
             "AutoScalingGroups"

@@ -11,13 +11,15 @@ import threading
 from datetime import UTC, datetime
 from pathlib import Path
 
+# Loaded only after `sys.path` is corrected below.
+lazy from agent.cli.main import main
+lazy from agent.system.clock import SystemClock
+
 SPEED = 20
 
 
 def hurry(since: datetime) -> None:
     """Speed up the agent's only source of time, and the pauses of its threads. Deadlines of calls stay as they are."""
-    from agent.system.clock import SystemClock
-
     now, wall, wait = SystemClock.now, SystemClock.wall, threading.Event.wait
     SystemClock.now = lambda self: since + (now(self) - since) * SPEED
     SystemClock.wall = lambda self: since + (wall(self) - since) * SPEED
@@ -30,6 +32,4 @@ if __name__ == "__main__":
         os.execv(sys.executable, [sys.executable, "-m", "agent.cli", *sys.argv[1:]])  # noqa: S606
     del sys.path[0]  # this folder's modules must hide no others
     hurry(datetime.fromtimestamp(mark.stat().st_mtime, UTC))
-    from agent.cli.main import main
-
     sys.exit(main())

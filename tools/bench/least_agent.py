@@ -19,7 +19,7 @@ POLL_SECONDS = 0.05
 def main() -> None:
     """Prove the bucket, report, read the fleet, wait for the others, write record and claim, and become etcd."""
     gc.disable()
-    import boto3
+    import boto3  # noqa: PLC0415 - while the collector is off, as in the agent
 
     settings = tomllib.loads(Path(sys.argv[1]).read_text())
     address, bucket = settings["http"]["listen"].partition(":")[0], settings["storage"]["bucket"]

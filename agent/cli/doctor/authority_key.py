@@ -9,7 +9,6 @@ was stored. So a new `tls.kms_key_id` protects the cluster only once a rotation 
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from agent.aws.errors import KeyRefused
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
@@ -18,10 +17,8 @@ from agent.cli.doctor.remedies import remedy_for
 from agent.model.aws.kms import NAME_A_KEY, SSM_KEY, is_ssm_key
 from agent.model.commands import advised
 from agent.model.known import Unknown
-
-if TYPE_CHECKING:
-    from agent.tls.authorities import AuthorityStore
-    from agent.wiring.clients import Wiring
+lazy from agent.tls.authorities import AuthorityStore
+lazy from agent.wiring.clients import Wiring
 
 CHECK = "tls-authority-key"
 EXPOSED = "any principal of the account that may read parameters can sign certificates, and so be root on etcd"

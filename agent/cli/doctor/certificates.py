@@ -33,6 +33,9 @@ from agent.settings.schema import Settings
 from agent.system import pem_blocks, tls_contexts
 from agent.system.transient_files import transient_file
 
+# Only `tls.mode = "ca"` needs the library cryptography.
+lazy from agent.tls.certificates import server_tls
+
 MAX_STEPS = 20
 """More steps than any handshake needs."""
 
@@ -100,8 +103,6 @@ def _files(settings: Settings) -> Mapping[str, Files]:
             "tls.cert with tls.key and tls.ca": (tls.cert, tls.key, tls.ca),
             "tls.peer_cert with tls.peer_key and tls.peer_ca": (tls.peer_cert, tls.peer_key, tls.peer_ca),
         }
-
-    from agent.tls.certificates import server_tls  # only this mode needs the library cryptography
 
     issued = server_tls(settings.etcd.data_root)
     # Only a file that is known to be missing means "not issued yet". An unreadable one goes on to become a finding.

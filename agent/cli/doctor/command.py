@@ -8,6 +8,7 @@ from agent.cli.shared.on_an_instance import refuse_by_name
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.settings.problems import Problem, SettingsError
 from agent.settings.schema import DECLARED, Settings
+lazy from agent.cli.doctor import examination, finding
 
 DESCRIPTION = """\
 Checks this machine and changes nothing. Each finding says what was found, what
@@ -27,8 +28,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _doctor(args: argparse.Namespace) -> int:
     """Run the checks, print the findings, and return 0 or 1. `main.py` turns a SettingsError into exit code 2."""
-    from agent.cli.doctor import examination, finding  # late, so that `--help` starts quickly
-
     settings, missing = _image_settings(args) if args.image else (load_settings(args), ())
 
     # Refuse `--cluster NAME`, which names no machine. The message goes on: "… must run on an instance of the cluster".

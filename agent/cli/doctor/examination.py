@@ -4,26 +4,52 @@ Each *subject*, such as the disk or the bucket, is a module beside this one. Its
 findings. If a later subject needs those facts too, this file calls the subject's `read` and `check` separately, and
 passes the facts on. The text output is sorted by severity, and keeps this file's order within each severity.
 
-Subjects that need third-party libraries are imported late, so that a broken library is a finding and not a traceback.
+Subjects that need third-party libraries are imported lazily, so that a broken library is a finding and not a traceback.
 `installation.read` tries those libraries first, and lists the broken ones in `broken_imports`.
 """
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.cli.doctor import installation
 from agent.cli.doctor.finding import Finding, unknown, warning
 from agent.cli.doctor.known import known
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.settings.schema import Problem, Settings
-
-if TYPE_CHECKING:
-    from agent.aws.objects import Objects
-    from agent.cli.doctor.bucket import BucketFacts
-    from agent.cli.doctor.machine import Machine
-    from agent.wiring.clients import Wiring
+lazy from agent.aws.objects import Objects
+lazy from agent.bucket import snapshot_listing
+lazy from agent.cli.doctor import (
+    alarm,
+    authority_key,
+    bucket,
+    certificates,
+    clock,
+    costs,
+    data_mount,
+    discovery,
+    disk,
+    exposure,
+    group_setup,
+    hazards,
+    healing,
+    kept_volumes,
+    log_archive,
+    old_versions,
+    permissions,
+    ports,
+    routes,
+    running_agent,
+    sizing,
+    versions,
+)
+lazy from agent.cli.doctor.bucket import BucketFacts
+lazy from agent.cli.doctor.machine import Machine, read_machine, read_region
+lazy from agent.summary.display.document import summary_in
+lazy from agent.wiring.clients import Wiring
+lazy from agent.wiring.iam_scope import iam_scope
+lazy from agent.wiring.prerequisites import read_prerequisites
 
 
 def examine_image(settings: Settings, settings_file: Path, missing: Sequence[Problem]) -> Iterator[Finding]:
@@ -36,8 +62,6 @@ def examine_image(settings: Settings, settings_file: Path, missing: Sequence[Pro
     yield from installation.check(installed, data_root, by_systemd=settings.etcd.supervisor == "systemd")
     yield from installation.check_image_data_root(installed.data_root, data_root)
     if settings.volumes.kept and not installed.broken_imports:
-        from agent.cli.doctor import kept_volumes
-
         yield from kept_volumes.examine_image()
 
 
@@ -58,24 +82,6 @@ def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Findin
 
 def _machine(settings: Settings, installed: installation.Installation) -> Iterator[Finding]:
     """Run the checks that need the agent's libraries: first those of the machine, and then those that ask AWS."""
-    from agent.cli.doctor import (
-        certificates,
-        clock,
-        data_mount,
-        disk,
-        exposure,
-        kept_volumes,
-        log_archive,
-        ports,
-        routes,
-        running_agent,
-        sizing,
-    )
-    from agent.cli.doctor.machine import read_machine, read_region
-    from agent.summary.display.document import summary_in
-    from agent.wiring.clients import Wiring
-    from agent.wiring.iam_scope import iam_scope
-
     machine = read_machine(settings, installed.account)
     yield from disk.examine(machine)
     yield from data_mount.examine(settings)
@@ -133,27 +139,11 @@ def _versions(settings: Settings, installed: installation.Installation) -> Itera
     if installed.broken_imports:
         yield _without_libraries("etcd-version", "etcd may be missing, or lose data")
         return
-    from agent.cli.doctor import versions
-
     yield from versions.examine(settings)
 
 
 def _aws(machine: Machine, clients: Wiring, status: Mapping[str, Any]) -> Iterator[Finding]:
     """Run the checks that call AWS. `status` is the running agent's, or empty if it does not answer."""
-    from agent.aws.objects import Objects
-    from agent.cli.doctor import (
-        alarm,
-        authority_key,
-        bucket,
-        discovery,
-        group_setup,
-        hazards,
-        healing,
-        kept_volumes,
-        permissions,
-    )
-    from agent.wiring.prerequisites import read_prerequisites
-
     settings = machine.settings
     storage = machine.settings.storage
     aws = clients.aws
@@ -188,9 +178,6 @@ def _aws(machine: Machine, clients: Wiring, status: Mapping[str, Any]) -> Iterat
 
 def _backups(settings: Settings, objects: Objects, bucket: BucketFacts) -> Iterator[Finding]:
     """Check the expiry of old versions, and estimate the costs."""
-    from agent.bucket import snapshot_listing
-    from agent.cli.doctor import costs, old_versions
-
     # The test of preconditions is the first request to the bucket. If it failed with `OURS`, this machine cannot use
     # the bucket at all, and `bucket.check` has reported that already.
     if isinstance(bucket.precondition, Unknown) and bucket.precondition.why is UnknownReason.OURS:

@@ -8,7 +8,6 @@ from contextlib import closing, contextmanager
 from datetime import timedelta
 from typing import Any, NamedTuple
 
-from agent.etcd import lazy_library as lib
 from agent.etcd.channels import ANY_MESSAGES, Link, Method
 from agent.etcd.client import EtcdClient
 from agent.etcd.errors import translate_rpc_error
@@ -16,6 +15,7 @@ from agent.etcd.key_value import KeyValue
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, ClusterId
 from agent.model.known import UnknownReason
+lazy from agent.etcd.library import etcdrpc, grpc
 
 MOST_OPERATIONS = 64
 """The most keys in one transaction.
@@ -75,7 +75,7 @@ class KeyClient(EtcdClient):
 
         The keys, at most `MOST_OPERATIONS`, are read in one linearizable transaction.
         """
-        request = lib.etcdrpc.TxnRequest()
+        request = etcdrpc.TxnRequest()
         for key in keys:
             request.success.add().request_range.key = key
         results = (response.response_range.kvs for response in self._transact(endpoint, request).responses)
@@ -95,7 +95,7 @@ class KeyClient(EtcdClient):
 
         Each write is a nested transaction with its own condition, so one changed key does not stop the others.
         """
-        request = lib.etcdrpc.TxnRequest()
+        request = etcdrpc.TxnRequest()
         # The messages are filled in place. Passing one to another's constructor would copy it, with its large value.
         for write in writes:
             nested = request.success.add().request_txn
@@ -107,7 +107,7 @@ class KeyClient(EtcdClient):
     def grant_lease(self, endpoint: ClientUrl, ttl_seconds: int) -> int:
         """Return the ID of a new lease."""
         link = self._links.to(endpoint)
-        request = lib.etcdrpc.LeaseGrantRequest(TTL=ttl_seconds)
+        request = etcdrpc.LeaseGrantRequest(TTL=ttl_seconds)
         return int(self._ask(link, link.lease_grant, request, self._deadlines.change).ID)
 
     @contextmanager
@@ -128,9 +128,9 @@ class KeyClient(EtcdClient):
             why = f"etcd has compacted its history beyond revision {after}, so deletions by clients could be missed"
             raise Refused(f"the watch for deletions cannot go on: {why}") from refusal
 
-        create = lib.etcdrpc.WatchCreateRequest(**_range(prefix), start_revision=after + 1)
+        create = etcdrpc.WatchCreateRequest(**_range(prefix), start_revision=after + 1)
         with closing(self._links.dedicated(endpoint)) as link:
-            request = lib.etcdrpc.WatchRequest(create_request=create)
+            request = etcdrpc.WatchRequest(create_request=create)
             responses = link.watch().call(request, metadata=(*self._tokens.metadata(endpoint), REQUIRE_LEADER))
             # A response with the cluster ID 0 is a proxy's, and cannot be checked.
             checked = (
@@ -140,7 +140,7 @@ class KeyClient(EtcdClient):
 
     def _read(self, endpoint: ClientUrl, **request: Any) -> Any:
         link = self._links.to(endpoint)
-        return self._ask(link, link.range, lib.etcdrpc.RangeRequest(**request), self._deadlines.read)
+        return self._ask(link, link.range, etcdrpc.RangeRequest(**request), self._deadlines.read)
 
     def _transact(self, endpoint: ClientUrl, request: Any) -> Any:
         assert len(request.success) <= MOST_OPERATIONS
@@ -205,7 +205,7 @@ def _events(responses: Any, doing: str) -> Iterator[list[Event]]:
                 why = response.cancel_reason or "it fell behind a compaction"
                 break
             yield [Event(event.kv.key, event.kv.mod_revision, event.type == event.DELETE) for event in response.events]
-    except lib.grpc.RpcError as error:
+    except grpc.RpcError as error:
         raise translate_rpc_error(doing, error) from error
     except ValueError as error:  # the channel was closed
         why = str(error)

@@ -12,7 +12,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from datetime import datetime
-from typing import IO, TYPE_CHECKING, NamedTuple
+from typing import IO, NamedTuple
 
 from agent.cli.keys.index import KeyIndex
 from agent.cli.shared import console, scratch
@@ -20,9 +20,7 @@ from agent.cli.shared.progress import progress
 from agent.cli.shared.snapshot_names import resolve_name
 from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.faults import Refused
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+lazy from agent.wiring.clients import Wiring
 
 
 class NamedSnapshot(NamedTuple):

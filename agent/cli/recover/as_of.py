@@ -12,7 +12,6 @@ that has not been reached. `plan.other_backups` makes these judgements.
 """
 
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from agent.cli.recover.backup_states import BackupStates
 from agent.cli.recover.opened import OpenedSource
@@ -22,6 +21,7 @@ from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.site import REPEAT_UNLESS_IT_STARTS, Create, Site, Written
+from agent.cli.shared.backups import Backups
 from agent.cli.shared.hold_changes import change_hold, discard_unreadable_hold
 from agent.cli.snapshot.point_argument import Selector
 from agent.model.bucket.generation import GenerationRecord
@@ -31,10 +31,7 @@ from agent.model.faults import CallError, Refused, try_read
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown, UnknownReason, known_or
-
-if TYPE_CHECKING:
-    from agent.cli.shared.backups import Backups
-    from agent.wiring.clients import Wiring
+from agent.wiring.clients import Wiring
 
 
 @dataclass(frozen=True)

@@ -12,14 +12,15 @@ made into a database on this machine. `OpenedSource.store` later uploads it to t
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from agent.archive.replay import Replayer
 from agent.archive.search import valid_manifests
 from agent.archive.stages import Replay
 from agent.cli.keys.download import NamedSnapshot
 from agent.cli.recover.opened import OpenedSource, import_manifest, store_import
 from agent.cli.recover.plan.source import Source
 from agent.cli.shared import console
+from agent.cli.shared.backups import Backups
 from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.shared.progress import progress
 from agent.cli.shared.scratch import scratch_directory
@@ -31,20 +32,15 @@ from agent.decide.recovery.replay import archive_beyond
 from agent.etcd.files import bolt, space_alarms
 from agent.etcd.files.snapshot_digest import TRAILER_BYTES
 from agent.host.scratch import translate_copy_errors, working_folder
-from agent.host.scratch_database import require_room
+from agent.host.scratch_database import ScratchDatabase, require_room
 from agent.model.bucket.catalogue import newest_unrecorded, replay_base
 from agent.model.bucket.log_archive import ChunkHeader, Point, UnreadEnd
 from agent.model.bucket.snapshot import Manifest, Replayed, SnapshotName, Start
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
-
-if TYPE_CHECKING:
-    from agent.archive.replay import Replayer
-    from agent.cli.shared.backups import Backups
-    from agent.host.scratch_database import ScratchDatabase
-    from agent.tasks.replay import ArchiveTasks
-    from agent.wiring.clients import Wiring
+from agent.tasks.replay import ArchiveTasks
+from agent.wiring.clients import Wiring
 
 LOCKS_WARNING = (
     "locks and leases go back too: stop the clients that hold locks first, such as Patroni, and start the present "

@@ -25,7 +25,6 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from agent.cli.recover.locks.steps import add_keep_arguments, keep_of
 from agent.cli.recover.request import Operator, Request
@@ -41,10 +40,15 @@ from agent.cli.snapshot.point_argument import HELP, METAVAR, Selector, is_point,
 from agent.model.bucket.sites import OLD_SITE
 from agent.model.ids import InstanceId
 from agent.system.signals import interrupted_by_signals
-
-if TYPE_CHECKING:
-    from agent.cli.recover.machine import ThisMachine
-    from agent.cli.recover.sites.opening import TwoSites
+lazy from agent.cli.recover.as_of import AsOf
+lazy from agent.cli.recover.backup_states import chosen_in
+lazy from agent.cli.recover.machine import ThisMachine
+lazy from agent.cli.recover.procedure import recover
+lazy from agent.cli.recover.records import recover_records
+lazy from agent.cli.recover.site import Site
+lazy from agent.cli.recover.sites.opening import TwoSites
+lazy from agent.cli.recover.sites.rerun import settle_again
+lazy from agent.wiring.clients import Wiring
 
 SOURCES_HELP = "\n".join(
     textwrap.fill(text, 80, initial_indent=f"  {name:<17}", subsequent_indent=" " * 19)
@@ -140,11 +144,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     """Check the arguments, build the clients, and run the command. Return the exit code."""
-    # These imports, and those of `recover_with`, are late, so that `--help` does not load the clients.
-    from agent.cli.recover.machine import ThisMachine
-    from agent.cli.recover.sites.opening import TwoSites
-    from agent.wiring.clients import Wiring
-
     check_tls_arguments(parser, args)
     check_copy_arguments(parser, args)
     wanted = _wanted_in_backups(parser, args) if args.as_of or args.from_copy else None
@@ -220,13 +219,6 @@ def recover_with(
     `past` is set for `--as-of` alone, and `sites` for `--from-copy`, so never both. `wanted` is the snapshot or the
     point to restore from either of them, or None for their newest state.
     """
-    from agent.cli.recover.as_of import AsOf
-    from agent.cli.recover.backup_states import chosen_in
-    from agent.cli.recover.procedure import recover
-    from agent.cli.recover.records import recover_records
-    from agent.cli.recover.site import Site
-    from agent.cli.recover.sites.rerun import settle_again
-
     if here.args.records:
         return recover_records(here, request, more_json={})
     if past is not None:

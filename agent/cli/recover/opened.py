@@ -18,10 +18,10 @@ from agent.model.bucket import snapshot
 from agent.model.bucket.snapshot import BackupInspection, Manifest, Origin
 from agent.model.ids import InstanceId
 from agent.model.policy import Policy
+lazy from agent.bucket.snapshot_stream import Uploaded
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # not `lazy`: a dataclass would load the types of its fields at once
     from agent.bucket.snapshot_store import SnapshotStore
-    from agent.bucket.snapshot_stream import Uploaded
 
 
 def verified(store: SnapshotStore, manifest: Manifest) -> Manifest:

@@ -5,7 +5,7 @@
 
 import json
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
@@ -18,9 +18,7 @@ from agent.model.bucket.generation import FiledReport
 from agent.model.faults import Refused
 from agent.model.hold import Hold
 from agent.telemetry.recovery import is_outdated, verdict
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+lazy from agent.wiring.clients import Wiring
 
 STARTS_LATER = "the next generation starts only after `hold off`"
 

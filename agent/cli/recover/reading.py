@@ -12,7 +12,6 @@ It only reads. How a read fails depends on its kind:
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from agent.archive.search import archive_end
 from agent.cli.recover.plan.records.invalid_records import presumed_record
@@ -37,9 +36,7 @@ from agent.model.memory.bucket import BucketMemory
 from agent.model.memory.expected_instances import awaited_in
 from agent.model.observation import Observation
 from agent.telemetry.recovery import is_outdated
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+lazy from agent.wiring.clients import Wiring
 
 
 def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> RecoveryReport:

@@ -14,7 +14,6 @@ No member is stopped or changed, and nothing is overwritten. A run that was inte
 import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
 from agent.bucket.client import record_key
 from agent.cli.recover.confirmation import Declined, confirm
@@ -40,9 +39,7 @@ from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId
 from agent.model.known import UnknownReason
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+from agent.wiring.clients import Wiring
 
 DONE = "the records are written; the agents resume within seconds, or after `hold off`"
 

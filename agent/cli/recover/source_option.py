@@ -37,11 +37,12 @@ from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused
 from agent.system.temporary_folder import NoRoom
 from agent.wiring.place import may_be_an_instance
+lazy from agent.bucket.snapshot_store import SnapshotStore
+lazy from agent.cli.recover.operators_data import find_path
+lazy from agent.wiring.clients import Wiring
 
-if TYPE_CHECKING:
-    from agent.bucket.snapshot_store import SnapshotStore
+if TYPE_CHECKING:  # not `lazy`: a dataclass would load the types of its fields at once
     from agent.cli.recover.machine import ThisMachine
-    from agent.wiring.clients import Wiring
 
 
 def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | None]:
@@ -49,8 +50,6 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
 
     A text such as "812" may be both a path and a revision. If that path exists, it wins.
     """
-    from agent.cli.recover.operators_data import find_path
-
     if not is_point(text):
         settings = clients.settings
         # `PATH` accepts every text that no other kind does, also "survivor" and a mistyped URL.

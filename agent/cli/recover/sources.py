@@ -18,13 +18,15 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.bucket.snapshot_download import unpacked_by_magic
+from agent.bucket.snapshot_store import SnapshotStore
 from agent.cli.recover import operators_data
 from agent.cli.recover.opened import OpenedSource, import_manifest, store_import
+from agent.cli.recover.operators_data import Copy
 from agent.cli.recover.plan.imports import generation_of
+from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import Source
 from agent.cli.shared import console, scratch
 from agent.cli.shared.etcd_arguments import is_client_url
@@ -34,6 +36,7 @@ from agent.etcd.files import bolt, space_alarms
 from agent.etcd.files.snapshot_digest import TRAILER_BYTES
 from agent.host import quarantine
 from agent.host.scratch import translate_copy_errors
+from agent.host.scratch_database import ReplayEtcd
 from agent.model.bucket import snapshot
 from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.etcd.versions import dotted, minor_of
@@ -43,12 +46,6 @@ from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
 from agent.system import temporary_folder
-
-if TYPE_CHECKING:
-    from agent.bucket.snapshot_store import SnapshotStore
-    from agent.cli.recover.operators_data import Copy
-    from agent.cli.recover.plan.report import RecoveryReport
-    from agent.host.scratch_database import ReplayEtcd
 
 ROOM_CHECK_BYTES = 64 << 20  # while a stream is written, the free space is checked once for this many bytes
 

@@ -10,7 +10,7 @@ when the command can still refuse, and again after it, so that the operator lear
 
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.bucket.client import S3Bucket, exclusion_key
 from agent.cli.recover.locks.steps import Locks
@@ -30,9 +30,7 @@ from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import IMPORTED_GENERATION
 from agent.model.faults import Refused, try_read
 from agent.telemetry.recovery import report_line, verdict
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+lazy from agent.wiring.clients import Wiring
 
 
 def write_record(

@@ -16,8 +16,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from agent.bucket.client import S3Bucket
 from agent.cli.restart import plan
 from agent.cli.restart.agents import Agents, notices_of_members
 from agent.cli.shared import console
@@ -32,9 +33,6 @@ from agent.model.ids import Nonce
 from agent.model.units import duration
 from agent.summary.values import AgentState, Role, Summary
 from agent.summary.views import AgentView
-
-if TYPE_CHECKING:
-    from agent.bucket.client import S3Bucket
 
 RENEW_AFTER_SECONDS = LAPSES_AFTER_SECONDS / 3
 """A request lapses, so that a killed command's request ends. A running command writes it again well before that."""

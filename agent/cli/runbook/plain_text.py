@@ -4,13 +4,11 @@ import textwrap
 from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy from markdown_it.token import Token
 
 from agent.cli.runbook.sections import slug
 from agent.telemetry.runbook_source import RUNBOOK, short_link, words
-
-if TYPE_CHECKING:
-    from markdown_it.token import Token
 
 UNBROKEN = "\0"
 """Stands for a space inside code while a paragraph is wrapped, so that a command can be copied."""

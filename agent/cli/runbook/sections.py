@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING
 
 from agent.telemetry.runbook_source import parse, words
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # not `lazy`: a dataclass would load the types of its fields at once
     from markdown_it.token import Token
+
 
 PREFIXES = ("", "waiting-", "unknown-", "etcd")
 """Beginnings of an anchor that may be left out.

@@ -22,10 +22,12 @@ from agent.model.faults import NothingChanged, Refused, try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import counted, time_argument, timestamp
 from agent.system.clock import SystemClock
+lazy from agent.bucket.chunk_store import chunk_folder
+lazy from agent.bucket.past_objects import PastObjects
 
-if TYPE_CHECKING:
-    from agent.bucket.past_objects import PastObjects
+if TYPE_CHECKING:  # not `lazy`: a dataclass would load the types of its fields at once
     from agent.wiring.clients import Wiring
+
 
 HELP = (
     f"read the bucket as it was just before this time, from its object versions: {EXAMPLES}; "
@@ -95,8 +97,6 @@ def backups_as_of(
     if time is None:
         return None
 
-    from agent.bucket.past_objects import PastObjects  # late, because `--help` needs no boto3
-
     if isinstance(wanted, AtTime) and wanted.time > time + SAME_MOMENT:
         why = f"{describe_time(wanted.time)} is after --as-of, and the bucket had no later writes then"
         raise Refused(f"{why}: name an earlier point, or a later --as-of", UnknownReason.OURS)
@@ -149,8 +149,6 @@ def _deleted_earlier(view: PastObjects, past: Wiring) -> Iterator[str]:
 
     `past` are the clients that read through `view`.
     """
-    from agent.bucket.chunk_store import chunk_folder
-
     newest = next((snapshot.name for snapshot in newest_first(past.bucket.snapshots())), None)
     if newest is None:
         return

@@ -11,6 +11,7 @@ from agent.cli.shared import console, recording
 from agent.model.faults import Refused, try_read
 from agent.model.known import known_or
 from agent.settings.schema import Settings
+lazy from agent.wiring.clients import Wiring
 
 NO_TERMINAL = "cannot ask for confirmation, because standard input is not a terminal: pass --yes"
 NOT_DELETED = "nothing was deleted: type `delete` on a terminal, or pass --yes"  # a `refusal` for `require_word`
@@ -78,8 +79,6 @@ def subject(settings: Settings) -> str:
 
     This may call AWS. An account or region that cannot be read is shown as "unknown".
     """
-    from agent.wiring.clients import Wiring  # late, because `--help` needs no clients
-
     wiring = Wiring(settings)
     account, region = (known_or(try_read(read), "unknown") for read in (wiring.account, lambda: wiring.aws.region))
     recording.may_use(wiring)  # so that the upload for `history` need not build its own clients

@@ -4,7 +4,6 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent.cli.shared.reachability import run_it_there
 from agent.cli.shared.scratch import scratch_directory
@@ -15,9 +14,7 @@ from agent.settings import published
 from agent.settings.problems import SettingsError
 from agent.system.signals import interrupted_by_signals
 from agent.wiring.place import may_be_an_instance
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+lazy from agent.wiring.clients import Wiring
 
 NEEDED = ("etcd.quota_backend_bytes", "etcd.heartbeat_ms", "etcd.election_ms")
 """The settings with which a replay runs etcd."""

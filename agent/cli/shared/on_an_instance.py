@@ -7,6 +7,7 @@ from agent.model.faults import CallError, Refused
 from agent.model.known import UnknownReason
 from agent.settings.schema import Settings
 from agent.wiring.place import may_be_an_instance
+lazy from agent.wiring.clients import Wiring
 
 
 def require_an_instance(settings: Settings, what: str) -> None:
@@ -29,8 +30,6 @@ def refuse_by_name(settings: Settings, what: str) -> None:
 
 def session_line(settings: Settings, instance: str = "") -> str:
     """Return the AWS CLI's command that opens a shell on `instance`, or by default on the oldest one that is up."""
-    from agent.wiring.clients import Wiring  # late, because `--help` needs no clients
-
     wiring = Wiring(settings)
     region = settings.aws.region
     with suppress(CallError):  # if AWS does not answer, the line has a placeholder

@@ -10,7 +10,6 @@ import socket
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from agent.cli.shared.cluster import urls_of
 from agent.cli.shared.on_an_instance import session_line
@@ -25,9 +24,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.lockout import LockedOut
 from agent.settings.schema import Settings
 from agent.wiring.place import may_be_an_instance
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+lazy from agent.wiring.clients import Wiring
 
 
 @dataclass(frozen=True, slots=True)

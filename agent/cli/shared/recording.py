@@ -10,29 +10,29 @@ command line.
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from agent.model.change import Change
 from agent.system.clock import SystemClock
 from agent.system.threads import on_a_thread
 
-if TYPE_CHECKING:
-    from agent.settings.schema import Settings
-    from agent.wiring.clients import Wiring
+# `main` imports this module for every command, and most commands change nothing.
+lazy from agent.cli.shared.whoami import caller
+lazy from agent.model.bucket.recorded_changes import COMMAND, Batch
+lazy from agent.settings.schema import Settings
+lazy from agent.wiring.clients import Wiring
 
 WITHIN_SECONDS = 2.0
 """How long the command's exit waits for the upload. If that takes longer, `history` may lack the changes."""
 
 
-@dataclass(slots=True)
-class _Recording:
+class _Recording:  # no dataclass, which would load the lazy types of its fields at once
     """What the running command has changed, and where that will be uploaded."""
 
-    settings: Settings | None = None  # None: the command has not loaded any yet
-    clients: Wiring | None = None  # None: the upload builds its own
-    changes: list[Change] = field(default_factory=list)
+    def __init__(self) -> None:
+        self.settings: Settings | None = None  # None: the command has not loaded any yet
+        self.clients: Wiring | None = None  # None: the upload builds its own
+        self.changes: list[Change] = []
 
 
 _recording = ContextVar[_Recording]("recording")
@@ -94,11 +94,6 @@ def _try_to_upload(finished: _Recording) -> None:
 
 def _upload(finished: _Recording) -> None:
     """Write all the changes to the bucket as one object, with the operator's name."""
-    # Late imports, because `main` imports this module for every command, and most commands change nothing.
-    from agent.cli.shared.whoami import caller
-    from agent.model.bucket.recorded_changes import COMMAND, Batch
-    from agent.wiring.clients import Wiring
-
     assert finished.settings is not None, "a command that changes a cluster has loaded its settings"
     clients = finished.clients or Wiring(finished.settings)
 

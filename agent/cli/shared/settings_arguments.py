@@ -25,6 +25,10 @@ from agent.settings.loading import DEFAULT_PATH
 from agent.settings.problems import Problem, SettingsError
 from agent.settings.schema import AwsOptions, Settings
 
+# `status` on an instance needs no boto3.
+lazy from agent.aws.tagged_groups import tagged_clusters
+lazy from agent.wiring import named_cluster
+
 
 def add_settings_arguments(parser: argparse.ArgumentParser, *, for_units: bool = False) -> None:
     """Add `--config`, `--set`, `--cluster`, `--profile` and `--region`.
@@ -141,9 +145,6 @@ def _find_named(
     given = (args.cluster or by_variable) if "cluster" in args else None  # the units' commands have no `--cluster`
     if not given:
         return None, options
-
-    from agent.aws.tagged_groups import tagged_clusters  # late, because `status` on an instance needs no boto3
-    from agent.wiring import named_cluster
 
     # The tags of the Auto Scaling groups lead to the bucket, and the bucket has the settings.
     aws = named_cluster.operators_session(options)

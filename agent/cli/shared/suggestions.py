@@ -3,6 +3,7 @@
 import argparse
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, NoReturn
+lazy import difflib
 
 from agent.cli.shared.passwords import without_passwords
 from agent.system.terminal import one_line
@@ -42,8 +43,6 @@ The advice is only printed. No command is run in the word's place, because most 
 
 def did_you_mean(typed: str, known: Collection[str]) -> str:
     """Return a question that names the most similar known words, with a space in front. Empty if none is similar."""
-    import difflib  # late, because a valid command line needs no suggestion
-
     # Three searches, of which the first with a result counts. A cutoff of 1 would accept only equal words.
     word = typed.lower()
     containing = (candidate for candidate in known if len(word) > 1 and word in candidate)

@@ -4,14 +4,11 @@ import getpass
 import os
 import socket
 from functools import partial
-from typing import TYPE_CHECKING
 
 from agent.model.faults import CallError
 from agent.model.observation import OPERATOR
 from agent.system.threads import on_a_thread
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+lazy from agent.wiring.clients import Wiring
 
 STS_WITHIN_SECONDS = 3.0
 """A network without a route to STS must not hold up a recovery."""

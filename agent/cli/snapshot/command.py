@@ -8,7 +8,7 @@
 - Elsewhere, and for a bucket copy, `drill` uses this machine's etcd and records nothing.
 - `get`, `export` and `diff` are in `keys.py`, and `save` is in `saving.py`.
 
-This module has the arguments, and builds each verb's clients. It imports those late, so that `--help` starts quickly.
+This module has the arguments, and builds each verb's clients. It imports those lazily, so that `--help` starts quickly.
 The work is done by functions in the neighbouring modules, which take the clients and return the exit code.
 """
 
@@ -31,10 +31,15 @@ from agent.cli.snapshot.point_argument import (
     point_argument,
     selector_argument,
 )
+from agent.cli.snapshot.point_replay import replay_with
 from agent.cli.snapshot.states import stored
 from agent.cli.snapshot.verification import is_a_copy, restore_test, restore_test_here, verify
+from agent.host.etcd_binary import EtcdBinary
 from agent.model.faults import CallError, Refused
 from agent.wiring.place import may_be_an_instance
+lazy from agent.wiring.clients import Wiring
+lazy from agent.wiring.instance import wire
+lazy from agent.wiring.status_client import refuse_if_agent_is_busy
 
 DESCRIPTION = """\
 The agents take, expire and test snapshots automatically. These commands do the
@@ -130,9 +135,6 @@ def _add_options(verb: str, parser: argparse.ArgumentParser) -> None:
 
 def _list(args: argparse.Namespace) -> int:
     """`snapshot list`: print the snapshots, and the periods that `--at` can reach."""
-    from agent.host.etcd_binary import EtcdBinary
-    from agent.wiring.clients import Wiring
-
     settings = load_settings(args, as_of=args.as_of)
 
     # The list says which snapshot a recovery would use, and that depends on the version of the instances' etcd. So the
@@ -150,8 +152,6 @@ def _list(args: argparse.Namespace) -> int:
 
 def _verify(args: argparse.Namespace) -> int:
     """`snapshot verify`: download and check one snapshot, or all."""
-    from agent.wiring.clients import Wiring
-
     if args.mark and args.as_of is not None:
         raise Refused("--as-of only reads the bucket, so no snapshot can be marked: leave out --mark")
     clients = Wiring(load_settings(args, as_of=args.as_of))
@@ -165,8 +165,6 @@ def _verify(args: argparse.Namespace) -> int:
 
 def _prune(args: argparse.Namespace) -> int:
     """`snapshot prune`: delete what the retention settings do not keep."""
-    from agent.wiring.clients import Wiring
-
     # A named cluster (`--cluster`) must have published its retention settings. This version's defaults could delete
     # what that cluster keeps. The operator has no file to look them up in, so they are shown first.
     clients = Wiring(load_settings(args, needs=RETENTION))
@@ -179,11 +177,6 @@ def _prune(args: argparse.Namespace) -> int:
 
 def _take(args: argparse.Namespace) -> int:
     """`snapshot take`: store a snapshot of a point in time, of a remote voter, or of the local one."""
-    from agent.cli.snapshot.point_replay import replay_with
-    from agent.wiring.clients import Wiring
-    from agent.wiring.instance import wire
-    from agent.wiring.status_client import refuse_if_agent_is_busy
-
     settings = load_settings(args)
 
     # A point in time needs only the bucket. A snapshot of the present needs a voter: the local one, if this may be an
@@ -202,10 +195,6 @@ def _take(args: argparse.Namespace) -> int:
 
 def _restore_test(args: argparse.Namespace) -> int:
     """`snapshot drill`: run a restore test."""
-    from agent.wiring.clients import Wiring
-    from agent.wiring.instance import wire
-    from agent.wiring.status_client import refuse_if_agent_is_busy
-
     # `archive_interval` decides whether the test replays the log archive, so a named cluster must have published it.
     settings = load_settings(args, needs=("snapshots.archive_interval",))
     clients = Wiring(settings)

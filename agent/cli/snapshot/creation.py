@@ -8,7 +8,7 @@ A snapshot is stored under a generation, and a recovery may restore it without a
 member has another cluster ID, its snapshot is stored as an import instead.
 """
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from agent.cli.shared import console
 from agent.cli.shared.cluster import read_newest, read_statuses, serving_cluster
@@ -26,13 +26,13 @@ from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.units import size, timestamp
 from agent.summary.changes import of_snapshot
-
-if TYPE_CHECKING:
-    from agent.cli.snapshot.point_replay import ReplayedPoint
-    from agent.tasks.dispatch import Tasks
-    from agent.tasks.snapshot import SnapshotTasks
-    from agent.wiring.clients import Wiring
-    from agent.wiring.instance import InstanceWiring
+lazy from agent.cli.shared.member_snapshot import snapshot_tasks
+lazy from agent.cli.shared.reachability import reached_urls, run_it_there
+lazy from agent.cli.snapshot.point_replay import ReplayedPoint
+lazy from agent.tasks.dispatch import Tasks
+lazy from agent.tasks.snapshot import SnapshotTasks
+lazy from agent.wiring.clients import Wiring
+lazy from agent.wiring.instance import InstanceWiring
 
 
 def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]:
@@ -83,8 +83,6 @@ class RemoteVoter(NamedTuple):
 
 def remote_voter(clients: Wiring) -> RemoteVoter:
     """Choose a voter that works. Raise a CallError if there is none, or if its cluster is not the newest generation."""
-    from agent.cli.shared.reachability import reached_urls, run_it_there
-
     urls = reached_urls(clients, "`snapshot take`")
 
     # Unlike `local_voter`, this has no identity file to read. Only the cluster ID can show the generation.
@@ -123,8 +121,6 @@ def remote_voter(clients: Wiring) -> RemoteVoter:
 
 def take_from_a_voter(clients: Wiring, *, as_json: bool) -> int:
     """Stream a voter's snapshot through this machine into the bucket."""
-    from agent.cli.shared.member_snapshot import snapshot_tasks
-
     voter = remote_voter(clients)
     tasks = snapshot_tasks(clients, voter.instance, voter.endpoint)
     return take(tasks, voter.generation, voter.status.db_size_bytes, as_json=as_json)

@@ -5,7 +5,6 @@ chunks. The guarantees are there too, such as that a snapshot goes only behind a
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from agent.archive.expiry import expired_chunks
 from agent.cli.shared import console
@@ -18,11 +17,9 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from agent.model.units import counted, timestamp
-
-if TYPE_CHECKING:
-    from agent.bucket.client import S3Bucket
-    from agent.model.bucket.publication import Publication
-    from agent.settings.schema import Settings
+lazy from agent.bucket.client import S3Bucket
+lazy from agent.model.bucket.publication import Publication
+lazy from agent.settings.schema import Settings
 
 RETENTION = ("snapshots.keep_newest", "snapshots.keep_hourly", "snapshots.keep_daily", "snapshots.archive_interval")
 """The settings that decide what is deleted."""

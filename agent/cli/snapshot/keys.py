@@ -30,6 +30,7 @@ from agent.system import durable_files
 from agent.system.clock import SystemClock
 from agent.system.layout import labelled
 from agent.system.quoting import abridged, quoted
+lazy from agent.wiring.clients import Wiring
 
 _GET = """\
 Prints a key's value and revisions, quoted as for a shell. If the snapshot lacks
@@ -81,8 +82,6 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
 
 def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[NamedSnapshot | Point]]:
     """Return the `States` that can open a state, and the state that each selector stands for. Nothing is opened yet."""
-    from agent.wiring.clients import Wiring
-
     clients = Wiring(load_settings(args))
     states = States(clients)
     chosen = [choose(clients, selector) for selector in selectors]

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.cli.shared import console
 from agent.cli.shared.snapshot_names import latest
@@ -26,10 +26,8 @@ from agent.model.known import Unknown
 from agent.model.units import duration, size, timestamp, timestamp_in
 from agent.system.layout import table
 from agent.system.terminal import one_line
-
-if TYPE_CHECKING:
-    from agent.bucket.client import S3Bucket
-    from agent.cli.shared.backups import Backups
+lazy from agent.bucket.client import S3Bucket
+lazy from agent.cli.shared.backups import Backups
 
 PARALLEL_READS = 8
 

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from agent.archive.search import archive_end
 from agent.cli.keys.download import NamedSnapshot
+from agent.cli.keys.index import KeyIndex
 from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.states import Copy, States
 from agent.model.bucket.catalogue import newest_first, newest_unrecorded, reach_beyond
@@ -20,9 +20,6 @@ from agent.model.faults import CallError, Refused, try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import counted, duration
 from agent.settings.problems import SettingsError
-
-if TYPE_CHECKING:
-    from agent.cli.keys.index import KeyIndex
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent.archive.search import last_rollback, valid_manifests
 from agent.cli.shared import console
@@ -27,13 +26,11 @@ from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
 from agent.model.faults import CallError, Refused
 from agent.model.units import time_argument
-
-if TYPE_CHECKING:
-    from agent.archive.replay import Replayer
-    from agent.archive.stages import Replay
-    from agent.host.scratch_database import ScratchDatabase
-    from agent.tasks.replay import ArchiveTasks
-    from agent.wiring.clients import Wiring
+lazy from agent.archive.replay import Replayer
+lazy from agent.archive.stages import Replay
+lazy from agent.host.scratch_database import ScratchDatabase
+lazy from agent.tasks.replay import ArchiveTasks
+lazy from agent.wiring.clients import Wiring
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,9 +6,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 from agent.cli.keys.download import NamedSnapshot
+from agent.cli.keys.index import KeyIndex
 from agent.cli.shared import console
 from agent.cli.shared.backups import add_as_of_argument, backups_as_of
 from agent.cli.shared.progress import progress
@@ -33,10 +34,7 @@ from agent.model.known import UnknownReason
 from agent.model.units import size, timestamp
 from agent.system import durable_files
 from agent.system.terminal import one_line
-
-if TYPE_CHECKING:
-    from agent.cli.keys.index import KeyIndex
-    from agent.wiring.clients import Wiring
+lazy from agent.wiring.clients import Wiring
 
 DESCRIPTION = """\
 Writes the newest state that the bucket has, or a snapshot, or the state at a
@@ -85,8 +83,6 @@ def _file_argument(text: str) -> Path:
 
 def _save(args: argparse.Namespace) -> int:
     """Fetch or replay the state, write it to the file unless this is a dry run, and describe it."""
-    from agent.wiring.clients import Wiring
-
     # 1. Refuse a wrong file name before anything is downloaded.
     target = NewFile(args.file, args.overwrite)
     target.check()

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 from agent.archive.search import abandoned_revision, last_rollback, valid_manifests
 from agent.cli.keys.download import NamedSnapshot, Snapshots, indexed
@@ -38,14 +38,11 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.units import timestamp
 from agent.system.terminal import one_line
-
-if TYPE_CHECKING:
-    from agent.archive.replay import Replayer
-    from agent.archive.stages import Replay
-    from agent.host.scratch_database import ScratchDatabase
-    from agent.tasks.replay import ArchiveTasks
-    from agent.wiring.clients import Wiring
-
+lazy from agent.archive.replay import Replayer
+lazy from agent.archive.stages import Replay
+lazy from agent.host.scratch_database import ScratchDatabase
+lazy from agent.tasks.replay import ArchiveTasks
+lazy from agent.wiring.clients import Wiring
 
 # ---- finding ---------------------------------------------------------------------------------------------------------
 

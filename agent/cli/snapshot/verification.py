@@ -6,7 +6,7 @@
 `which` is always a snapshot's name as the operator gave it, or `latest`. These three functions return the exit code.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent import __version__
 from agent.cli.shared import console
@@ -21,12 +21,16 @@ from agent.model.faults import CallError, Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.units import size
-
-if TYPE_CHECKING:
-    from agent.bucket.client import S3Bucket
-    from agent.bucket.snapshot_store import SnapshotStore
-    from agent.tasks.dispatch import Tasks
-    from agent.wiring.clients import Wiring
+lazy from agent.bucket.client import S3Bucket
+lazy from agent.bucket.snapshot_download import InvalidSnapshot
+lazy from agent.bucket.snapshot_store import SnapshotStore
+lazy from agent.cli.shared.local_programs import room_for_etcd
+lazy from agent.cli.shared.reachability import reached_urls, run_it_there
+lazy from agent.host.disk import DataRoot
+lazy from agent.tasks.context import TaskContext
+lazy from agent.tasks.dispatch import Tasks
+lazy from agent.tasks.restore_test import RestoreTests
+lazy from agent.wiring.clients import Wiring
 
 NO_MEMBER = ClientUrl("")
 
@@ -57,8 +61,6 @@ def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: b
 
 def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, mark: bool) -> dict[str, Any]:
     """Return the result for one snapshot: `sound`, `bad` (corrupt) or `unread` (unknown, and never marked)."""
-    from agent.bucket.snapshot_download import InvalidSnapshot  # late, because `--help` needs no boto3
-
     result: dict[str, Any] = {"name": str(name), "marked": False}
     manifest = None
     try:
@@ -129,12 +131,6 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
 
     The result is not recorded, because it does not show that the cluster's instances can restore the snapshot.
     """
-    from agent.cli.shared.local_programs import room_for_etcd
-    from agent.cli.shared.reachability import run_it_there
-    from agent.host.disk import DataRoot
-    from agent.tasks.context import TaskContext
-    from agent.tasks.restore_test import RestoreTests
-
     settings = clients.settings
     bucket = clients.bucket
     name = resolve_name(which, bucket.head(), bucket.snapshots())
@@ -167,8 +163,6 @@ def _member_to_compare(clients: Wiring) -> ClientUrl:
 
     If no quorum answers, say why and return `NO_MEMBER`. The test then runs without that comparison.
     """
-    from agent.cli.shared.reachability import reached_urls
-
     serving = try_read(lambda: require_one_quorum(clients.etcd, reached_urls(clients, "the comparison")).via)
     if isinstance(serving, Unknown):
         console.note(f"No member is compared: {serving.detail}")

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import asdict
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.cli.keys.download import NamedSnapshot, Snapshots, add_base64_argument, key_bytes, starting_with
 from agent.cli.shared import console
@@ -36,9 +36,8 @@ from agent.model.units import counted, duration, size, timestamp
 from agent.system.clock import SystemClock
 from agent.system.layout import labelled, table
 from agent.system.quoting import abridged, as_json
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+lazy from agent.cli.shared.remote_cluster import read_any_summary
+lazy from agent.wiring.clients import Wiring
 
 DESCRIPTION = """\
 Shows which prefixes fill the database and how they have grown, what compaction
@@ -100,9 +99,6 @@ def _separator(text: str) -> bytes:
 def _space(args: argparse.Namespace) -> int:
     """Print the report on one snapshot, with the growth since an earlier one if there is one."""
     prefix = key_bytes(args.prefix, args)
-
-    from agent.cli.shared.remote_cluster import read_any_summary
-    from agent.wiring.clients import Wiring
 
     settings = load_settings(args, needs=(QUOTA,))
     clients = Wiring(settings)

@@ -22,6 +22,9 @@ from agent.summary.values import Health
 from agent.system.clock import SystemClock
 from agent.wiring.status_client import ask_local_agent
 
+# It loads the rules and the clients, which `status` needs only if no agent answers.
+lazy from agent.cli.status.fallback import Fallback
+
 DESCRIPTION = """\
 Shows whether the cluster is healthy, what is wrong and what to do; then its
 members and backups, what the agent on this instance does, and the last changes.
@@ -97,8 +100,6 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
             mismatch = f"the agent at http.listen is of cluster {theirs}, but the settings name {ours}"
             yield Shown(local, screen(local, layout=layout), warning="" if theirs == ours else mismatch)
             continue
-
-        from agent.cli.status.fallback import Fallback  # late, because it imports the rules and the clients
 
         fallback = fallback or Fallback(settings, args)
         yield fallback.status(local, layout)

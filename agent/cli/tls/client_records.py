@@ -11,7 +11,6 @@ to what the command `history` shows.
 import socket
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING
 
 from agent.cli.shared import console
 from agent.cli.shared.recording import changed
@@ -20,9 +19,7 @@ from agent.model.commands import advised
 from agent.model.faults import Refused, try_read
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.units import counted, timestamp
-
-if TYPE_CHECKING:
-    from agent.bucket.client_store import ClientStore
+lazy from agent.bucket.client_store import ClientStore
 
 MOST_NAMED = 10
 """How many records an error message lists."""

@@ -13,7 +13,7 @@ the client port. A rotation replaces a CA with the next one. Each `tls rotate` t
 A change of mode is another procedure: it moves the cluster to another `tls.mode` ("off", "files" or "ca"). Meanwhile,
 `tls.also` names a second mode that the members accept. `settings.named` is set if the settings come from `--cluster`.
 
-The modules of `agent.tls` are imported late, because they load `cryptography`. A variable `clients` holds the API
+The modules of `agent.tls` are imported lazily, because they load `cryptography`. A variable `clients` holds the API
 clients; elsewhere, "clients" are the applications that connect to etcd.
 """
 
@@ -22,7 +22,7 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.cli.shared import console
 from agent.cli.shared.cluster import read_newest, require_newest, require_one_quorum, urls_of
@@ -56,19 +56,22 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_handover, of_tls, those
 from agent.model.units import timestamp
 from agent.settings.kinds import Duration, InvalidValue
+from agent.settings.schema import Settings
 from agent.summary.problems.client_certificates import of_one_read
+from agent.summary.values import ClientCertificates
 from agent.summary.wording import expiry
+from agent.system import durable_files
 from agent.system.clock import SystemClock
+from agent.system.pem_blocks import blocks_in
 from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
-
-if TYPE_CHECKING:
-    from agent.settings.schema import Settings
-    from agent.summary.values import ClientCertificates
-    from agent.tls.authorities import AuthorityStore, Keys
-    from agent.tls.signing import CertificateSpec
-
+lazy from agent.cli.shared.planned_round import observe
+lazy from agent.tls.authorities import AuthorityStore, Keys, chain_to, inherited_chain
+lazy from agent.tls.certificates import read_issued
+lazy from agent.tls.pem import read_pem
+lazy from agent.tls.signing import CertificateSpec, can_cross_sign, expiry_of, issue, why_expired
+lazy from agent.wiring.instance import wire
 
 LIFETIME = Duration(timedelta(minutes=1), timedelta(days=366))
 """The range that `--life` accepts."""
@@ -185,9 +188,6 @@ def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
 
     `number` and `issuer` are the number and the keys of the CA that issues now. Before `issues`, that is the old one.
     """
-    from agent.tls.authorities import inherited_chain
-    from agent.tls.signing import can_cross_sign, expiry_of
-
     if step == "alone":
         return "give each client a new certificate (tls issue), because that step shuts out the old CA's."
 
@@ -352,9 +352,6 @@ def _bundle(args: argparse.Namespace) -> int:
 
 def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[int, Keys]) -> str:
     """Return the CAs that sign the members' certificates, in PEM. During a change, the operator's are among them."""
-    from agent.system.pem_blocks import blocks_in
-    from agent.tls.pem import read_pem
-
     own = "".join(keys[number].clients.certificate for number in authorities.trusted)
 
     # With --cluster, this machine lacks the operator's file `tls.ca`. The agents have published its CAs, among others.
@@ -366,8 +363,6 @@ def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[
 
 def _issue(args: argparse.Namespace) -> int:
     """Write a client's certificate, its key and the CA bundle to the directory `--out`, and record it."""
-    from agent.tls.signing import CertificateSpec
-
     try:
         life = LIFETIME.read_text(args.life)
     except InvalidValue as error:
@@ -428,9 +423,6 @@ def issue_client(
     issuer: Keys, bundle: str, wanted: CertificateSpec, out: Path, now: datetime, life: timedelta
 ) -> datetime:
     """Write NAME.crt, NAME.key (mode 0600) and ca.crt, and return the expiry. Raise Refused if the key exists."""
-    from agent.system import durable_files
-    from agent.tls.signing import expiry_of, issue
-
     key = out / f"{wanted.name}.key"
     with durable_files.refusing(f"writing to {out}"):
         out.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -449,8 +441,6 @@ def issue_client(
 
 def _rotate(args: argparse.Namespace) -> int:
     """Take the next step of a rotation, if handshakes show that every member has completed the previous one."""
-    from agent.tls.authorities import chain_to
-
     # 1. No rotation during a change of mode, or with an expired CA.
     clients = _wiring(args)
     settings = clients.settings
@@ -547,8 +537,6 @@ def _check_key(clients: Wiring, authorities: Authorities) -> None:
 
 def _init(args: argparse.Namespace) -> int:
     """Create a CA in place of a lost or expired one. Raise Refused if a valid one issues."""
-    from agent.tls.certificates import read_issued
-
     clients = _wiring(args)
     settings = clients.settings
     store = clients.authorities
@@ -622,8 +610,6 @@ def _report_only_authority(settings: Settings, number: int, *, written: bool) ->
 
 def _why_expired(keys: Keys) -> str:
     """Return a message if the CA's root certificate for clients has expired, and "" otherwise."""
-    from agent.tls.signing import why_expired
-
     return why_expired(keys.clients, SystemClock().wall())
 
 
@@ -684,9 +670,6 @@ def _reach(clients: Wiring) -> tuple[Membership | None, Sequence[plan.Unchecked]
 
 def _membership(clients: Wiring) -> Membership:
     """Return the member list, read through a quorum. On an instance, it is read as a round of its agent would."""
-    from agent.cli.shared.planned_round import observe
-    from agent.wiring.instance import wire
-
     if not may_be_an_instance(clients.settings):
         return require_one_quorum(clients.etcd, reached_urls(clients, "this step of `tls`"))
     membership = observe(wire(clients.settings)).membership
@@ -717,8 +700,6 @@ def _in_use(clients: Wiring, membership: Membership | None) -> frozenset[Feature
 
 def _expiry(keys: Keys) -> datetime:
     """Return when the first of this CA's two root certificates expires."""
-    from agent.tls.signing import expiry_of
-
     return min(expiry_of(keys.peers.certificate), expiry_of(keys.clients.certificate))
 
 

@@ -7,7 +7,6 @@ read them. `keys` has the cluster's trusted CAs by number, and the results name 
 
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.cli.tls.plan import Handshakes, Unchecked
@@ -15,9 +14,9 @@ from agent.model.etcd.cluster import Member, Membership
 from agent.model.faults import CallError
 from agent.model.host.certificates import UNKNOWN_AUTHORITY
 from agent.model.settings.shared_settings import is_tls
-
-if TYPE_CHECKING:
-    from agent.tls.authorities import Keys
+lazy from agent.tls.authorities import Keys
+lazy from agent.tls.handshake import read_handshake
+lazy from agent.tls.signing import issuer_of, subject_of
 
 HANDSHAKE_TIMEOUT = timedelta(seconds=3)
 
@@ -33,9 +32,6 @@ def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], withi
     `UNKNOWN_AUTHORITY` stands for any CA that is not in `keys`, such as the operator's own or a retired one. The result
     is `Unchecked` if the member has no TLS URL, or a handshake fails. `within` is the timeout of each socket operation.
     """
-    from agent.tls.handshake import read_handshake
-    from agent.tls.signing import issuer_of, subject_of
-
     # A handshake names a CA by its subject. Each numbered CA has two root certificates, one for each port.
     peer_cas = {subject_of(ca.peers.certificate): number for number, ca in keys.items()}
     client_cas = {subject_of(ca.clients.certificate): number for number, ca in keys.items()}

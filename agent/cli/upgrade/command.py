@@ -64,11 +64,15 @@ from agent.summary.display.document import summary_in
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems.older_agents import older_agents
 from agent.telemetry.json_values import plain
+lazy from agent.cli.shared.reachability import require_members, run_it_there
+lazy from agent.cli.shared.remote_cluster import is_outside, read_any_status
+lazy from agent.host.client import check_files, v2_requests_in
+lazy from agent.wiring.clients import Wiring
+lazy from agent.wiring.status_client import ask_for_files
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # not `lazy`: a dataclass would load the types of its fields at once
     from agent.bucket.snapshot_store import SnapshotStore
     from agent.etcd.client import EtcdClient
-    from agent.wiring.clients import Wiring
 
 
 _PLAN = """\
@@ -120,9 +124,6 @@ def _version(text: str) -> str:
 
 def _plan(args: argparse.Namespace) -> int:
     """Read the cluster and show the plan. The members' files are read only if a step can fail on them."""
-    from agent.cli.shared.remote_cluster import is_outside
-    from agent.host.client import v2_requests_in
-
     clients = _checked_clients(args)
     settings = clients.settings
     cluster = replace(probed(read_cluster(clients), clients.etcd), tls_problems=_tls_problems(clients))
@@ -139,9 +140,6 @@ def _plan(args: argparse.Namespace) -> int:
 
 def _checked_clients(args: argparse.Namespace) -> Wiring:
     """Return the clients. Raise Refused if this machine cannot reach the members, or does not know etcd's flags."""
-    from agent.cli.shared.reachability import require_members, run_it_there
-    from agent.wiring.clients import Wiring
-
     settings = load_settings(args, needs=("snapshots.interval",))
     clients = Wiring(settings).require_discovery()
     require_members(clients, "`upgrade`")
@@ -158,8 +156,6 @@ def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
 
     Each step restarts every member, and a restarted member must make new connections. So a failing handshake blocks it.
     """
-    from agent.cli.shared.remote_cluster import read_any_status
-
     status = read_any_status(clients)
     summary = None if status is None else summary_in(status)
     if clients.settings.tls.mode != "off":
@@ -186,8 +182,6 @@ def _check_files(settings: Settings, cluster: plan.Running) -> dict[str, FilesCh
 
     This instance's files are read here. Each other member's agent is asked to check its own.
     """
-    from agent.host.client import check_files
-    from agent.wiring.status_client import ask_for_files
 
     def check(member: Member) -> FilesCheck:
         if member.name == cluster.observed.me.instance:

@@ -21,7 +21,6 @@ from collections.abc import Iterator, Sequence
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent.cli.shared import console
 from agent.cli.shared.confirming import NOT_DELETED, Concern, confirmed, name_subject, require_word
@@ -34,11 +33,15 @@ from agent.model.ids import VolumeId
 from agent.model.known import UnknownReason
 from agent.system import durable_files
 from agent.system.layout import table
-
-if TYPE_CHECKING:
-    from agent.cli.volumes.inventory import Item
-    from agent.cli.volumes.note import Note
-    from agent.cli.volumes.plan.attachment import Newcomer
+lazy from agent.cli.volumes.attach import Attaching
+lazy from agent.cli.volumes.detach import confirm_termination, hand_over
+lazy from agent.cli.volumes.inventory import PRICE_BASIS, Item, Use
+lazy from agent.cli.volumes.listing import read_inventory
+lazy from agent.cli.volumes.note import Note
+lazy from agent.cli.volumes.plan.attachment import Newcomer
+lazy from agent.cli.volumes.wiring import new_volume_size, volume_clients
+lazy from agent.host.kept_volume import attached
+lazy from agent.wiring.clients import Wiring
 
 DESCRIPTION = """\
 With volumes.kept, a member's data volume outlives its instance and moves to the
@@ -94,8 +97,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _note(me: Newcomer) -> Note | None:
     """Return the file that remembers this instance's volume for the next boot. None without a `StateDirectory=`."""
-    from agent.cli.volumes.note import Note
-
     # systemd separates the paths with colons if a unit has several state directories.
     folder = os.environ.get("STATE_DIRECTORY", "").partition(":")[0]
     return Note(Path(folder) / "volume", me.instance, me.owner) if folder else None
@@ -106,9 +107,6 @@ def _attach(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     if not settings.volumes.kept:
         return 0
-
-    from agent.cli.volumes.attach import Attaching
-    from agent.cli.volumes.wiring import new_volume_size, volume_clients
 
     id_file = settings.volumes.id_file
     with durable_files.refusing(f"creating {id_file.parent}"):
@@ -140,10 +138,6 @@ def _detach(args: argparse.Namespace) -> int:
     if not settings.volumes.kept:
         raise Refused("nothing was detached: volumes.kept is not set", UnknownReason.OURS)
 
-    from agent.cli.volumes.detach import confirm_termination, hand_over
-    from agent.cli.volumes.wiring import volume_clients
-    from agent.host.kept_volume import attached
-
     me, clients = volume_clients(settings, console.say)
     wait = timedelta(seconds=args.wait)
     if args.dry_run:
@@ -170,10 +164,6 @@ def _detach(args: argparse.Namespace) -> int:
 
 
 def _list(args: argparse.Namespace) -> int:
-    from agent.cli.volumes.inventory import PRICE_BASIS, Use
-    from agent.cli.volumes.listing import read_inventory
-    from agent.wiring.clients import Wiring
-
     items = read_inventory(Wiring(load_settings(args))).items()
     total_cost = _cost(items)
     retired_cost = _cost([item for item in items if item.use is Use.RETIRED])
@@ -193,9 +183,6 @@ def _list(args: argparse.Namespace) -> int:
 
 def _delete(args: argparse.Namespace) -> int:
     """Delete the named volumes after a confirmation. Raise Refused at the first one that must be kept."""
-    from agent.cli.volumes.listing import read_inventory
-    from agent.wiring.clients import Wiring
-
     clients = Wiring(load_settings(args))
     volume_ids = list(dict.fromkeys(args.volumes))
     selected = _deletable(read_inventory(clients).items(), volume_ids, "nothing was deleted")

@@ -17,12 +17,17 @@ import re
 from contextlib import suppress
 from pathlib import Path
 
+lazy from tenacity import Retrying, retry_if_exception, stop_after_delay, wait_fixed
+
 from agent.cli.shared import console
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import VOLUME_ID, InstanceId, VolumeId
 from agent.model.known import UnknownReason
 from agent.model.quantities import NotAQuantity, read_duration
+lazy from agent.cli.volumes.origin import BOOTS, attached_here
+lazy from agent.cli.volumes.plan.freshness import why_kept_is_not_new, why_not_new
+lazy from agent.wiring.clients import Wiring
 
 RETRY_SECONDS = 5.0
 
@@ -67,10 +72,6 @@ def seconds(text: str) -> float:
 
 def _new_volume(args: argparse.Namespace) -> int:
     """Return 0 if the volume is provably new. Raise Refused if it may hold data."""
-    from tenacity import Retrying, retry_if_exception, stop_after_delay, wait_fixed
-
-    from agent.cli.volumes.origin import BOOTS, attached_here
-    from agent.cli.volumes.plan.freshness import why_not_new
 
     def is_transient(error: BaseException) -> bool:
         """Return whether to retry. A denial counts, because a new role's policy takes a moment to apply."""
@@ -103,9 +104,6 @@ def _new_volume(args: argparse.Namespace) -> int:
 
 def _why_kept_is_not_new(args: argparse.Namespace, instance: InstanceId) -> str | None:
     """Return why the kept volume might hold data, or None if it is new. Only this check needs the settings."""
-    from agent.cli.volumes.plan.freshness import why_kept_is_not_new
-    from agent.wiring.clients import Wiring
-
     settings = load_settings(args)
     if not settings.volumes.kept:
         return "it is a kept volume, and volumes.kept is not set"

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.settings import loading
 from lab.client import Instance, Lab
 from lab.machines.processes import alive, marked
 from lab.spec import LabError
@@ -48,8 +49,6 @@ def test_the_agent_gets_what_an_instance_has_and_nothing_else(machine: Instance)
 
 
 def test_the_settings_are_valid_and_its_own(machine: Instance) -> None:
-    from agent.settings import loading
-
     raw = tomllib.loads((machine.folder / "config.toml").read_text())
     assert raw["http"]["listen"] == f"{machine.address}:9379"
     assert loading.load(machine.folder / "config.toml").etcd.data_root == machine.disk

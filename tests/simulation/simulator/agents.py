@@ -5,7 +5,6 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime, timedelta
 from types import SimpleNamespace
-from typing import TYPE_CHECKING
 
 from agent.archive.shipper import Shipper
 from agent.interfaces import Clients, LogArchive
@@ -32,9 +31,7 @@ from tests.simulation.simulator.machines import Crash, Machine
 from tests.simulation.simulator.promises.unread_facts import UnreadFacts
 from tests.simulation.simulator.promises.working_quorum import working
 from tests.simulation.simulator.status import Status
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 HEALTHY_RULES = frozenset(
     {

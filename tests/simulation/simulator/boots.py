@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import TYPE_CHECKING
 
 from agent.model.aws.fleet import InstanceState
 from agent.model.faults import Refused
@@ -12,10 +11,8 @@ from agent.model.known import UnknownReason
 from tests.kit.aws_delays import Delay
 from tests.simulation.simulator.machines import Machine
 from tests.simulation.simulator.promises.boot_promises import BootPromises
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.agents import Agent
+lazy from tests.simulation.simulator.sim import Sim
 
 PENDING_SECONDS = 10
 

@@ -10,14 +10,11 @@
 
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
 
 from agent.model.aws.hazards import AwsSettings, GroupSettings, Refresh
 from agent.model.ids import InstanceId
 from tests.simulation.simulator.machines import Machine
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 IMPAIRED_AFTER = timedelta(minutes=2)
 HOOK_TIMEOUTS = {"Pending:Wait": timedelta(minutes=30), "Terminating:Wait": timedelta(minutes=10)}

@@ -15,7 +15,6 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from agent.model.etcd.cluster import Member, quorum_of
 from agent.model.faults import Refused, Unavailable
@@ -23,9 +22,7 @@ from agent.model.ids import MemberId
 from agent.model.known import UnknownReason
 from tests.simulation.simulator.logs import Entry, Lineage, Members, holds
 from tests.simulation.simulator.machines import Broken, Machine
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 WRITES = 0.6
 """The probability of a client write between two rounds of any agents."""

@@ -12,15 +12,12 @@ The guarantees after a rollback of all disks:
 
 from itertools import takewhile
 from random import Random
-from typing import TYPE_CHECKING
 
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.host.disk import Stage
 from tests.simulation.simulator.logs import Entry, Lineage, history, holds, keeps_a_quorum
 from tests.simulation.simulator.machines import Broken, Machine
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 
 def together(sim: Sim, chance: Random, to: Entry | None = None) -> bool:

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from concurrent.futures import Future
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from agent.cli.shared.spot_notices import Notices
 from agent.daemon.summary.clients import SummaryClients
@@ -26,10 +25,8 @@ from tests.simulation.simulator.fakes.fake_archive import SimChunks
 from tests.simulation.simulator.fakes.fake_bucket import S3Session
 from tests.simulation.simulator.fakes.fake_services import SimCloud
 from tests.simulation.simulator.promises import advice_promises, consistent_status
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.agents import Agent
+lazy from tests.simulation.simulator.sim import Sim
 
 
 class Status:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.bucket.client import HANDOVER
 from agent.model.aws.fleet import Group
@@ -22,14 +22,12 @@ from agent.model.decision.actions import Launch
 from agent.model.etcd.cluster import Member, quorum_of
 from agent.model.hold import from_tag
 from agent.model.ids import InstanceId, MemberId, PeerUrl
+from tests.simulation.simulator.agents import Agent
 from tests.simulation.simulator.fakes.fake_services import LATEST
 from tests.simulation.simulator.logs import Lineage, Members
 from tests.simulation.simulator.machines import START, Broken, Crash, Machine, TlsSetting
 from tests.simulation.simulator.promises.promises import Promises
 from tests.simulation.simulator.sim import Sim
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
 
 MOST_VOTERS = 7
 

@@ -14,7 +14,6 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent.cli.recover.opened import import_manifest, store_import
 from agent.cli.recover.plan.locks import Comparison, Keep, is_faithful, layout_of, shows_layout
@@ -24,15 +23,13 @@ from agent.etcd.files import bolt, kept_keys, space_alarms
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import require_room
 from agent.model.bucket.catalogue import newest_first
+from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.etcd.key_state import KeyStates
 from agent.model.faults import Refused
+from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import UnknownReason
-
-if TYPE_CHECKING:
-    from agent.model.bucket.log_archive import ChunkHeader
-    from agent.model.etcd.key_state import KeyStates
-    from agent.model.ids import ClientUrl, GenerationNumber
-    from agent.tasks.replay import ArchiveTasks
+from agent.tasks.replay import ArchiveTasks
 
 WHAT = "a database whose locks are compared"  # the subject of error messages
 

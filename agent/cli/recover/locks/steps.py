@@ -45,8 +45,9 @@ from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.system.quoting import abridged
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # not `lazy`: a dataclass would load the types of its fields at once
     from agent.cli.recover.locks.databases import Databases, Merged
+
 
 BY_HAND = "stop the clients that hold locks first, such as Patroni, and start the present holders first afterwards"
 WITHOUT_KEEPING = f"To let the locks go back, pass --no-keep-locks and no other --keep flag. Then {BY_HAND}"

@@ -5,8 +5,6 @@ to write a last record into its bucket, for which its agents stop their members.
 word that it is gone for good. Until the note, the `Settlement`, exists, `status` here warns that it may still serve.
 """
 
-from typing import TYPE_CHECKING
-
 from agent.bucket.client import settlement_key
 from agent.cli.recover.site import Written
 from agent.cli.recover.sites.old_bucket import OldBucket
@@ -14,9 +12,7 @@ from agent.cli.shared.recording import changed
 from agent.model.bucket.sites import OLD_SITE, OTHER_ACCOUNT, OldSite, Settlement
 from agent.model.commands import command_line
 from agent.model.faults import CallError
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+from agent.wiring.clients import Wiring
 
 
 def settle(

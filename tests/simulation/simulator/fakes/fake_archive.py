@@ -9,7 +9,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import takewhile
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from agent.archive.chunk_maker import CHUNK_BYTES
 from agent.archive.replay import Replayer
@@ -28,9 +28,7 @@ from agent.model.known import UnknownReason
 from tests.simulation.simulator.fakes.fake_services import Fake
 from tests.simulation.simulator.logs import DataDir, Entry
 from tests.simulation.simulator.machines import Broken
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 logging.getLogger("agent.archive").addHandler(logging.NullHandler())  # the timeline has the same facts
 

@@ -9,7 +9,6 @@ Users are not modelled: once authentication is on, it is on in every cluster tha
 """
 
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
@@ -17,10 +16,8 @@ from agent.model.settings.lockout import LoginRefused
 from agent.model.settings.shared_settings import is_tls
 from tests.simulation.simulator.logs import voters_in
 from tests.simulation.simulator.machines import Machine
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.agents import Agent
+lazy from tests.simulation.simulator.sim import Sim
 
 TOKEN_LIFE = timedelta(minutes=5)
 

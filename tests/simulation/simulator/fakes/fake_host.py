@@ -5,7 +5,6 @@ from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
 
 from agent.archive.expiry import expired_chunks
 from agent.decide.recovery.source_choice import same_log
@@ -45,9 +44,7 @@ from tests.simulation.simulator.machines import Broken, number
 from tests.simulation.simulator.promises import quarantine_promises
 from tests.simulation.simulator.promises.maintenance_window import at_defragmentation
 from tests.simulation.simulator.promises.promises import holding
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
+lazy from tests.simulation.simulator.agents import Agent
 
 
 class SimHost(Fake):

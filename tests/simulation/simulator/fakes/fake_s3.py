@@ -8,7 +8,7 @@ from datetime import datetime
 from email.utils import formatdate
 from functools import lru_cache
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from botocore import xform_name
 from botocore.exceptions import ClientError
@@ -17,9 +17,7 @@ from agent.bucket import chunk_format
 from agent.bucket.chunk_store import LOG, chunk_key
 from agent.model.aws.archived_objects import ARCHIVE_CLASSES
 from agent.model.bucket.log_archive import Chunk
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 CLUSTER = "prod"
 PREFIX = "etcd"

@@ -8,7 +8,6 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
 
 from agent.model.aws.dns import RecordSet, RecordType
 from agent.model.aws.fleet import Fleet, FleetDescription, Group, Instance, InstanceState, TerminatingHook, Transition
@@ -22,10 +21,8 @@ from agent.model.known import UnknownReason
 from agent.model.observation import Me
 from tests.simulation.simulator.machines import Crash, Machine
 from tests.simulation.simulator.promises import working_quorum
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.agents import Agent
+lazy from tests.simulation.simulator.sim import Sim
 
 
 @dataclass

@@ -25,10 +25,11 @@ from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.settings.shared_settings import ServingMember, is_tls
 from tests.simulation.simulator.fakes.fake_services import Fake
 from tests.simulation.simulator.machines import START, Broken, Machine, TlsSetting
+lazy from tests.simulation.simulator.agents import Agent
 
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
+if TYPE_CHECKING:  # not `lazy`: a dataclass would load the types of its fields at once
     from tests.simulation.simulator.sim import Sim
+
 
 YEAR = timedelta(days=365)
 

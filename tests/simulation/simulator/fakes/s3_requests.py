@@ -7,14 +7,11 @@ nest on one stack, so if each pause passed at once, an agent would also wait for
 """
 
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from agent.aws.retries import Retries
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
+lazy from tests.simulation.simulator.agents import Agent
 
 
 class S3Requests:

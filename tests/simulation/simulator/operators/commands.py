@@ -13,7 +13,6 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import lru_cache, partial
 from types import SimpleNamespace
-from typing import TYPE_CHECKING
 
 from agent.cli import hold
 from agent.cli.main import parser_for
@@ -38,9 +37,7 @@ from tests.simulation.simulator.machines import Broken, Crash
 from tests.simulation.simulator.operators.recovery_machine import RecoveryMachine
 from tests.simulation.simulator.operators.shell import ArchiveTasks, CommandFaults, Shell, SnapshotTasks, Termination
 from tests.simulation.simulator.status import AgentPorts
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 PROGRAM, WHO = "etcd-asg-agent", "an operator"
 EXIT_NO_LOGIN = 255

@@ -6,15 +6,12 @@
 
 import re
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 from agent.model.decision.advice import Do
 from agent.summary.values import Summary
 from tests.simulation.simulator.logs import history
 from tests.simulation.simulator.machines import Broken
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 TIME = r"((?:\d+-\d+-\d+ )?\d+:\d+:\d+) UTC"
 PERIOD = re.compile(rf"writes were lost (?:between {TIME} and|before) {TIME}")

@@ -13,7 +13,6 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 from agent.archive.stages import Replay
 from agent.model.bucket.generation import GenerationRecord
@@ -25,9 +24,7 @@ from tests.simulation.simulator.fakes.fake_archive import SimDatabase, StoredChu
 from tests.simulation.simulator.fakes.fake_bucket import manifest_of
 from tests.simulation.simulator.logs import Entry, acknowledged, holds
 from tests.simulation.simulator.machines import Broken
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 ChunkId = tuple[int, int]
 """A generation, and a chunk's number."""

@@ -12,15 +12,12 @@ These do not count:
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from agent.model.bucket.generation import GenerationRecord
 from tests.simulation.simulator.fakes.fake_bucket import manifest_of
 from tests.simulation.simulator.logs import Entry, acknowledged
 from tests.simulation.simulator.machines import START, Broken
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,14 +10,11 @@ if it has lasted for `SETTLED`.
 """
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
 
 from agent.model.ids import InstanceId
 from tests.simulation.simulator.machines import Broken, Machine
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.agents import Agent
+lazy from tests.simulation.simulator.sim import Sim
 
 SETTLED = timedelta(seconds=30)
 

@@ -26,11 +26,12 @@ from agent.model.bucket.log_archive import AtRevision
 from agent.model.ids import GenerationNumber, InstanceId, Nonce
 from tests.simulation.simulator.logs import Entry, Lineage, acknowledged, keeps_a_quorum
 from tests.simulation.simulator.machines import START, Broken, Machine
+lazy from tests.simulation.simulator.agents import Agent
+lazy from tests.simulation.simulator.sim import Sim
 
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
+if TYPE_CHECKING:  # not `lazy`: a dataclass would load the types of its fields at once
     from tests.simulation.simulator.operators.shell import Shell
-    from tests.simulation.simulator.sim import Sim
+
 
 UNMANAGED = InstanceId("unmanaged")
 STOPS = '"writer"'  # in hold.json

@@ -5,14 +5,11 @@ This shares no code with the agent's window. The clock that counts is the decidi
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
 
 from agent.model.etcd.cluster import AlarmKind
 from agent.model.ids import ClientUrl
 from tests.simulation.simulator.machines import Broken
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
+lazy from tests.simulation.simulator.agents import Agent
 
 NEAR_THE_QUOTA = 1_750_000_000
 """With this many unused bytes, a database has over 80% of the default quota."""

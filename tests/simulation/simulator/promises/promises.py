@@ -26,7 +26,6 @@
 
 from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
 
 from agent.model.aws.dns import RecordSet, RecordType
 from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
@@ -46,10 +45,8 @@ from tests.simulation.simulator import rollbacks
 from tests.simulation.simulator.logs import DataDir, Entry, Lineage, Members, acknowledged
 from tests.simulation.simulator.machines import Broken, Machine, number
 from tests.simulation.simulator.promises import best_state
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.agents import Agent
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.agents import Agent
+lazy from tests.simulation.simulator.sim import Sim
 
 
 class Promises:

@@ -6,13 +6,9 @@
 - The copy is not of a member that has left because it differed.
 """
 
-from typing import TYPE_CHECKING
-
 from tests.simulation.simulator.logs import DataDir, history
 from tests.simulation.simulator.machines import Broken, Machine
-
-if TYPE_CHECKING:
-    from tests.simulation.simulator.sim import Sim
+lazy from tests.simulation.simulator.sim import Sim
 
 
 def at_deletion(sim: Sim, machine: Machine, copy: DataDir) -> None:
