@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds etcd, etcdctl and etcdutl from their Go modules, and packs them for install-etcd.
+"""Builds etcd, etcdctl and etcdutl from their Go modules, and packs them with an SBOM and their licences.
 
 LINE/go.mod pins one release of each line, and LINE/go.sum verifies every module. Go itself is downloaded as a module
 too, and toolchain.sum verifies it. So no Go must be installed, and the proxy need not be trusted.
@@ -13,6 +13,8 @@ import argparse
 import base64
 import gzip
 import hashlib
+import io
+import json
 import os
 import platform
 import re
@@ -22,9 +24,14 @@ import sys
 import tarfile
 import urllib.request
 import zipfile
+from collections.abc import Mapping
 from http.client import HTTPException
 from pathlib import Path
 from tempfile import TemporaryDirectory
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
+
+from packer.etcd import contents
 
 PINS = Path(__file__).resolve().parent
 STORE = Path(os.environ.get("ETCD_BUILDS_DIR") or PINS.parents[1] / ".cache/etcd-builds")
@@ -33,6 +40,9 @@ ARCHES = {"x86_64": "amd64", "aarch64": "arm64", "arm64": "arm64"}
 """Go's name for each `uname -m`."""
 PROGRAMS = {"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"}
 """For each program, the name that `go build` gives it."""
+SBOM = "sbom.cdx.json"
+LICENCES = "licenses.txt"
+"""Both are in the archive, beside the programs."""
 FLAGS = ("-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-gcflags=all=-dwarf=false")
 """No path or commit of this machine gets in. Debug information would only slow the build: stack traces keep names."""
 
@@ -61,8 +71,12 @@ def stored(line: str, arch: str) -> Path:
     return STORE / digest.hexdigest()[:16] / f"etcd_{version_of(line)}_{arch}.tar.gz"
 
 
+def sbom_of(archive: Path) -> Path:
+    return archive.with_name(f"{archive.name}.cdx.json")
+
+
 def build(line: str, arch: str, work: Path) -> None:
-    """Build the archive that `stored` names. It appears complete or not at all."""
+    """Build the archive that `stored` names, and then its SBOM. Each appears complete or not at all."""
     go = _toolchain(work)
 
     # A variable such as GOFLAGS or GOAMD64 would change the programs, and another Go's settings would not fit.
@@ -80,14 +94,32 @@ def build(line: str, arch: str, work: Path) -> None:
         "GOWORK": "off",
     }
 
-    _say(f"etcd {version_of(line)} for {arch}: building it from its Go modules, which takes a few minutes, once")
-    with TemporaryDirectory(dir=work) as programs:
-        command = [str(go), "build", "-C", str(PINS / line), *FLAGS, "-o", f"{programs}/", "tool"]
+    def run_go(verb: str, *arguments: str) -> str:
+        command = [str(go), verb, "-C", str(PINS / line), *arguments]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         if done.returncode != 0:
             errors = re.sub(r"(?m)^go: downloading .*\n", "", done.stderr)
             raise Failed(f"{errors}etcd was not built: see Go's message above. {PROXY_ADVICE}")
-        _pack(Path(programs), stored(line, arch))
+        return done.stdout
+
+    _say(f"etcd {version_of(line)} for {arch}: building it from its Go modules, which takes a few minutes, once")
+    with TemporaryDirectory(dir=work) as folder:
+        run_go("build", *FLAGS, "-o", f"{folder}/", "tool")
+        programs = {}
+        for name, built_as in PROGRAMS.items():
+            file = Path(folder, built_as)
+            programs[name] = contents.Program(file, json.loads(run_go("version", "-m", "-json", str(file))))
+
+        try:
+            licences = contents.licences(run_go("list", "-deps", contents.LIST_PACKAGES, "tool").splitlines())
+        except contents.NoLicence as module:
+            raise Failed(
+                f"etcd was not packed: {module} has no licence file, so it may not be passed on. "
+                "If that file has an unusual name, add the name to packer/etcd/contents.py."
+            ) from None
+        sbom = contents.sbom(version_of(line), arch, programs)
+        files = {name: program.file.read_bytes() for name, program in programs.items()}
+        _pack(files | {SBOM: sbom, LICENCES: licences}, stored(line, arch))
 
 
 def _toolchain(work: Path) -> Path:
@@ -156,19 +188,20 @@ def _download(url: str, file: Path) -> None:
         raise Failed(f"Go cannot be downloaded ({error}). {PROXY_ADVICE}") from None
 
 
-def _pack(programs: Path, archive: Path) -> None:
+def _pack(files: Mapping[str, bytes], archive: Path) -> None:
     """Write the archive without this machine's time and owners, so that a second build gives the same file."""
     archive.parent.mkdir(parents=True, exist_ok=True)
     with TemporaryDirectory(dir=archive.parent) as folder:
         new = Path(folder, archive.name)
         with gzip.GzipFile(new, "wb", compresslevel=6, mtime=0) as packed, tarfile.open(None, "w", packed) as tar:
-            for name, built_as in PROGRAMS.items():
+            for name, content in files.items():
                 entry = tarfile.TarInfo(name)
-                entry.mode = 0o755
-                entry.size = (programs / built_as).stat().st_size
-                with (programs / built_as).open("rb") as program:
-                    tar.addfile(entry, program)
+                entry.mode = 0o755 if name in PROGRAMS else 0o644
+                entry.size = len(content)
+                tar.addfile(entry, io.BytesIO(content))
+        sbom_of(new).write_bytes(files[SBOM])
         new.replace(archive)
+        sbom_of(new).replace(sbom_of(archive))
 
 
 def _say(text: str) -> None:
@@ -181,7 +214,9 @@ def main() -> None:
     parser.add_argument(
         "--arch", action="append", choices=("amd64", "arm64"), help="may be repeated (default: this machine's)"
     )
-    parser.add_argument("--into", type=Path, required=True, metavar="DIR", help="gets etcd_VERSION_ARCH.tar.gz")
+    parser.add_argument(
+        "--into", type=Path, required=True, metavar="DIR", help="gets etcd_VERSION_ARCH.tar.gz, and its SBOM"
+    )
     parser.add_argument(
         "--work", type=Path, metavar="DIR", help="keeps Go and its caches for one build at a time (default: none does)"
     )
@@ -193,8 +228,9 @@ def main() -> None:
         work.mkdir(parents=True, exist_ok=True)
         for arch in given.arch or [ARCHES.get(platform.machine(), platform.machine())]:
             archive = stored(given.line, arch)
-            if not archive.exists():
+            if not (archive.exists() and sbom_of(archive).exists()):
                 build(given.line, arch, work)
+            shutil.copy(sbom_of(archive), given.into)
             print(shutil.copy(archive, given.into))
 
 

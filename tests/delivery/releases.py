@@ -20,13 +20,16 @@ def fake_etcd(folder: Path, version: str) -> Path:
     return folder
 
 
-def fake_build(folder: Path, version: str) -> Path:
-    """Write an archive as packer/etcd/build.py does, and return it."""
+def fake_build(folder: Path, version: str, documents: tuple[str, ...] = (build.SBOM, build.LICENCES)) -> Path:
+    """Write an archive and its SBOM as packer/etcd/build.py does, and return the archive."""
     archive = folder / f"etcd_{version}_{ARCH}.tar.gz"
     folder.mkdir(parents=True, exist_ok=True)
     with TemporaryDirectory() as programs, tarfile.open(archive, "w:gz") as tar:
+        for name in documents:
+            Path(programs, name).write_text(f"{name} of {version}")
         for program in fake_etcd(Path(programs), version).iterdir():
             tar.add(program, program.name)
+    build.sbom_of(archive).write_text("{}")
     return archive
 
 
@@ -35,7 +38,9 @@ def as_if_built(store: Path) -> None:
     for line in build.lines():
         archive = fake_build(store / build.stored(line, ARCH).parent.name, build.version_of(line))
         for arch in {"amd64", "arm64"} - {ARCH}:
-            archive.with_name(build.stored(line, arch).name).symlink_to(archive)
+            other = archive.with_name(build.stored(line, arch).name)
+            other.symlink_to(archive)
+            build.sbom_of(other).symlink_to(build.sbom_of(archive))
 
 
 class Releases:

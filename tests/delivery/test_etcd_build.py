@@ -1,5 +1,7 @@
 """packer/etcd/build.py with a folder as its proxy, and a script as Go. `make delivery` runs the real Go."""
 
+import hashlib
+import json
 import os
 import re
 import shutil
@@ -17,11 +19,22 @@ from tests.kit.etcd.versions import BUILDS, LINES, PRODUCTION_LINE, pinned
 
 TOOLCHAIN = f"v0.0.1-go1.99.0.linux-{ARCH}"
 GO = """#!/bin/sh
-echo ran >>{log}
-[ -z "$FAILS" ] || {{ echo "checksum mismatch" >&2; exit 1; }}
-while [ "$1" != -o ]; do shift; done
-for name in server etcdctl etcdutl; do echo "$name $GOOS $GOARCH $GOTOOLCHAIN $GOFLAGS $GOAMD64" >"$2$name"; done
+case $1 in
+  build)
+    echo ran >>{root}/go.log
+    [ -z "$FAILS" ] || {{ echo "$FAILS" >&2; exit 1; }}
+    while [ "$1" != -o ]; do shift; done
+    for name in server etcdctl etcdutl; do echo "$name $GOOS $GOARCH $GOTOOLCHAIN $GOFLAGS $GOAMD64" >"$2$name"; done ;;
+  version) for file; do :; done; sed "s/PROGRAM/${{file##*/}}/" {root}/build-info.json ;;
+  list) printf 'example.com/raft\\t%s\\t%s\\n' {root}/raft {root}/raft/forked/btree ;;
+esac
 """
+BUILD_INFO = {
+    "GoVersion": "go1.99.0",
+    "Main": {"Path": "example.com/PROGRAM", "Version": "v3.0.0", "Sum": f"h1:{'A' * 43}="},
+    "Deps": [{"Path": "example.com/raft", "Version": "v2.0.0+incompatible", "Sum": f"h1:{'/' * 42}8="}],
+}
+FILES_OF_RAFT = ("LICENSE", "NOTICE.txt", "license.go", "forked/LICENSE.md", "forked/btree/a.go", "unlinked/COPYING")
 
 
 class Checkout:
@@ -32,7 +45,11 @@ class Checkout:
         self.pins = shutil.copytree(BUILDS, root / "packer/etcd")
         self.go = root / f"proxy/golang.org/toolchain/@v/{TOOLCHAIN}.zip"
         self.go.parent.mkdir(parents=True)
-        self.serve(GO.format(log=self.log))
+        self.serve(GO.format(root=root))
+        (root / "build-info.json").write_text(json.dumps(BUILD_INFO))
+        for name in FILES_OF_RAFT:
+            (root / "raft" / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / "raft" / name).write_text(f"text of {name}")
         (self.pins / "toolchain.sum").write_text(f"golang.org/toolchain {TOOLCHAIN} {module_checksum(self.go)}\n")
 
     def serve(self, go: str) -> None:
@@ -54,8 +71,50 @@ def test_the_programs_are_built_for_linux_whatever_the_shell_has_set(checkout: C
     done = checkout.build("--arch", "arm64", GOOS="darwin", GOAMD64="v4", GOFLAGS="-mod=mod", GOTOOLCHAIN="auto")
     assert done.stdout == f"{checkout.into}/etcd_{pinned(PRODUCTION_LINE)}_arm64.tar.gz\n", done.stderr
     with tarfile.open(done.stdout.strip()) as archive:
-        assert archive.getnames() == ["etcd", "etcdctl", "etcdutl"]
+        assert archive.getnames() == ["etcd", "etcdctl", "etcdutl", "sbom.cdx.json", "licenses.txt"]
         assert archive.extractfile("etcd").read() == b"server linux arm64 local -mod=readonly -modcacherw \n"
+
+
+def packed(checkout: Checkout, name: str) -> bytes:
+    with tarfile.open(checkout.build().stdout.strip()) as archive:
+        return archive.extractfile(name).read()
+
+
+def test_the_sbom_has_each_program_and_what_is_linked_into_it(checkout: Checkout) -> None:
+    inside = packed(checkout, "sbom.cdx.json")
+    assert (checkout.into / f"etcd_{pinned(PRODUCTION_LINE)}_{ARCH}.tar.gz.cdx.json").read_bytes() == inside
+
+    sbom = json.loads(inside)
+    hashes = {each["bom-ref"]: [entry["content"] for entry in each.get("hashes", [])] for each in sbom["components"]}
+    (linked,) = (each["dependsOn"] for each in sbom["dependencies"] if each["ref"] == "bin/etcd")
+    assert sbom["metadata"]["component"]["version"] == pinned(PRODUCTION_LINE)
+    assert hashes["bin/etcd"] == [hashlib.sha256(packed(checkout, "etcd")).hexdigest()]
+    assert {purl: hashes[purl] for purl in linked} == {
+        "pkg:golang/example.com/raft@v2.0.0%2Bincompatible": ["f" * 64],
+        "pkg:golang/example.com/server@v3.0.0": ["0" * 64],
+        "pkg:golang/stdlib@v1.99.0": [],
+    }
+
+
+def test_the_licences_are_those_of_the_linked_packages(checkout: Checkout) -> None:
+    names = ("LICENSE", "NOTICE.txt", "forked/LICENSE.md")
+    expected = "".join(f"==> example.com/raft/{name} <==\n\ntext of {name}\n\n" for name in names)
+    assert packed(checkout, "licenses.txt").decode() == expected
+
+
+def test_a_module_without_a_licence_is_not_packed(checkout: Checkout) -> None:
+    for name in FILES_OF_RAFT:
+        (checkout.root / "raft" / name).unlink()
+    assert "example.com/raft has no licence file" in checkout.build().stderr
+    assert list(checkout.root.rglob("*.tar.gz")) == []
+
+
+def test_a_kept_archive_without_an_sbom_is_built_again(checkout: Checkout) -> None:
+    checkout.build()
+    (sbom,) = checkout.root.glob(".cache/etcd-builds/*/*.cdx.json")
+    sbom.unlink()
+    assert checkout.build().returncode == 0
+    assert checkout.log.read_text() == "ran\nran\n"
 
 
 @pytest.mark.parametrize("pin", ["toolchain.sum", f"{PRODUCTION_LINE}/go.mod", f"{PRODUCTION_LINE}/go.sum"])
@@ -96,7 +155,7 @@ def test_the_proxy_of_an_installed_go_is_used(checkout: Checkout) -> None:
 
 
 def test_a_failed_build_shows_gos_message_and_leaves_no_archive(checkout: Checkout) -> None:
-    done = checkout.build(FAILS="yes")
+    done = checkout.build(FAILS="checksum mismatch")
     assert done.returncode == 1
     assert "checksum mismatch\netcd was not built" in done.stderr
     assert list(checkout.root.rglob("*.tar.gz")) == []

@@ -63,6 +63,29 @@ def test_a_line_gets_its_build_without_a_warning(line: str, machine: Machine) ->
         assert machine.installed() == {pinned(line)}
 
 
+def test_the_sbom_and_the_licences_are_always_those_of_the_installed_etcd(machine: Machine) -> None:
+    def documents_after(*arguments: str | Path) -> dict[str, str]:
+        assert machine.install(*arguments).returncode == 0
+        return {file.name: file.read_text() for file in machine.into.parent.glob("share/doc/etcd/*")}
+
+    version = pinned(PRODUCTION_LINE)
+    of_the_build = {name: f"{name} of {version}" for name in ("sbom.cdx.json", "licenses.txt")}
+    assert documents_after("--version", version, "--from", machine.builds) == of_the_build
+    assert documents_after("--version", version, "--sha256", machine.releases.publish(version)) == {}
+
+    assert documents_after("--version", version, "--from", machine.builds) == of_the_build
+    fake_build(machine.builds, version, documents=())  # as 0.8.0 builds it
+    assert documents_after("--version", version, "--from", machine.builds) == {}
+
+
+def test_etcd_is_installed_even_if_its_licences_cannot_be(machine: Machine) -> None:
+    (machine.into.parent / "share").touch()
+    done = machine.install("--version", PRODUCTION_LINE, "--from", machine.builds)
+    assert done.returncode == 0
+    assert "lacks the SBOM and the licences" in done.stderr
+    assert machine.installed() == {pinned(PRODUCTION_LINE)}
+
+
 def test_a_release_is_downloaded_only_with_a_checksum(machine: Machine) -> None:
     version = pinned(PRODUCTION_LINE)
     checksum = machine.releases.publish(version)

@@ -78,7 +78,7 @@ def test_a_fitting_tag_reaches_the_build_whose_failure_leaves_no_earlier_files(c
 
 @pytest.mark.delivery
 def test_the_checksums_cover_exactly_the_files_of_a_release() -> None:
-    names = sorted((PACKAGE, SBOM, WHEEL, SDIST, ETCD))
+    names = sorted((PACKAGE, SBOM, WHEEL, SDIST, ETCD, f"{ETCD}.cdx.json"))
     assert {each.name for each in BUILT.iterdir()} == {"SHA256SUMS", *names}
     assert (BUILT / "SHA256SUMS").read_bytes() == subprocess.check_output(["sha256sum", *names], cwd=BUILT)
 
