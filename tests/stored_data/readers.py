@@ -206,6 +206,11 @@ def notice(stored: Stored) -> Any:
     return whole(stored, _only(found))
 
 
+def revival(stored: Stored) -> Any:
+    found = stored.bucket.revivals(stored.generation)
+    return whole(stored, _only([each for each in found if each.instance == stored.parts[1]]))
+
+
 def recorded_changes(stored: Stored) -> Any:
     # `RecordedChanges` would leave out an object that is dated after today.
     name = BatchName.in_key(stored.key)
@@ -367,6 +372,7 @@ KINDS: dict[str, tuple[str, Callable[[Stored], Any]]] = {
     "foreign report": (rf"bucket/assembly/(000000)/{INSTANCE}\.json", report),
     "report": (rf"bucket/assembly/(?!000000)(\d{{6}})/{INSTANCE}\.json", report),
     "notice": (rf"bucket/assembly/notices/{INSTANCE}\.json", notice),
+    "revival": (rf"bucket/assembly/revivals/(\d{{6}})/{INSTANCE}\.json", revival),
     "an agent's changes": (r"bucket/assembly/recorded/\d+\.i-\w+\.\w+\.json", recorded_changes),
     "a command's changes": (r"bucket/assembly/recorded/\d+\.command\.\w+\.json", recorded_changes),
     "restart request": (r"bucket/assembly/restart\.json", restart_request),

@@ -20,7 +20,6 @@ import pytest
 import agent.model
 from agent.aws.objects import Objects
 from agent.aws.session import Aws
-from agent.model.bucket.revival import Revival
 from agent.model.bucket.snapshot import SUFFIXES, Origin
 from agent.model.hold import Hold
 from lab.client import Lab
@@ -42,7 +41,7 @@ each_of_the_releases = pytest.mark.parametrize("release", RELEASES, ids=lambda r
 
 WITHIN_S = 120.0
 
-NOT_YET_RELEASED: set[type] = {Revival}
+NOT_YET_RELEASED: set[type] = set()
 """The documents that only this checkout writes. Empty it once the next release has its fixtures."""
 
 OpenAll = Callable[[Release], list[Opened]]
@@ -98,6 +97,7 @@ def test_the_fixtures_hold_each_kind_that_the_agent_knows(open_all: OpenAll) -> 
     assert {manifest.origin for manifest in manifests} == set(Origin)
     for how in ("rescued", "replayed", "imported"):
         assert any(getattr(manifest, how) for manifest in manifests), f"no snapshot was {how}"
+    assert {manifest.replayed.is_on_start for manifest in manifests if manifest.replayed} == {True, False}
     causes = {record.cause.kind for record in records}
     assert causes == {"first", "adopted", "quorum-lost", "operator", "rewritten", "moved"}
     assert any(record.filed_as for record in records)

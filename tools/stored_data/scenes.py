@@ -12,13 +12,14 @@ from pathlib import Path
 from typing import Any
 
 from lab import old_cluster
-from lab.spec import LabSpec
+from lab.spec import ACCOUNT, LabSpec
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import identity
 from tests.kit.lab.harness import read_imds, running_lab, statuses, wait_until, wait_whole
 from tests.kit.lab.kept_volumes import ledger
+from tests.kit.lab.log_archive import SLOW_DOWN, kill_at_once
 from tests.kit.lab.recover_command import SURE
-from tests.kit.lab.stored_chunks import wait_in_archive
+from tests.kit.lab.stored_chunks import is_archived, wait_in_archive
 from tests.kit.lab.two_sites import two_sites
 from tests.kit.releases import RELEASES, Release
 from tests.stored_data.fixture_files import Expected
@@ -188,9 +189,13 @@ def _wait_in_step(site: ReleasedSite) -> None:
     wait_until(lambda: len(found := revisions()) == 3 and len(set(found)) == 1, WITHIN_S, "three equal revisions")
 
 
+def _revision(site: ReleasedSite) -> int:
+    return int(json.loads(site.etcdctl("get", "changed", "--write-out=json"))["header"]["revision"])
+
+
 def _wait_archived(site: ReleasedSite) -> int:
     """Wait until the log archive has the present revision, and return that."""
-    revision: int = json.loads(site.etcdctl("get", "changed", "--write-out=json"))["header"]["revision"]
+    revision = _revision(site)
     wait_in_archive(site.lab, recovery.head(site.lab), revision)
     return revision
 
@@ -232,7 +237,9 @@ def _retire_a_volume(site: ReleasedSite) -> None:
 
 def adopted(stage: Stage) -> None:
     """An operator adopts a cluster. The instance then reports as one of another account would."""
-    with stage.site(hold=old_cluster.HOLD) as site:
+    # By default, an agent reaches only a bucket of its own account.
+    owner = {"storage": {"owner": ACCOUNT}} if is_at_least(stage.release, "0.8.0") else {}
+    with stage.site(hold=old_cluster.HOLD, settings=SETTINGS | owner) as site:
         (server,) = old_cluster.start(site.lab, old_cluster.names(1), str(stage.etcd))
         site.write("before the adoption")
         site.run("adopt", f"http://{server.address}:2379", "--yes", "--one-zone")
@@ -280,11 +287,39 @@ def moved(stage: Stage) -> None:
             site.save(stage.saved / name)
 
 
+def revived(stage: Stage) -> None:
+    """The only instance loses power. Its replacement's agent starts it again, and takes its place."""
+    with stage.site(launches_first=True, launch_hook_s=600, terminate_hook_s=600) as site:
+        site.wait_serving(1)
+        stopped = site.instance
+        wait_until(lambda: site.instance.lifecycle == "InService", WITHIN_S, "the end of the launch", every_s=1)
+        site.write("before the loss of power")
+        site.lab.aws("ec2").stop_instances(InstanceIds=[stopped.id])
+        site.wait_stored("assembly/revivals/")
+        wait_until(lambda: site.instance.id != stopped.id, WITHIN_S, "the end of the revived instance", every_s=1)
+        site.wait_serving(1)
+
+
+def replayed(stage: Stage) -> None:
+    """A generation is lost before its first snapshot, so that the log archive is replayed on its start."""
+    with stage.site(instances=0) as site:
+        with site.lab.injecting(service="s3", operation="PutObject", match="/snapshots/000001/", **SLOW_DOWN):
+            site.lab.scale(1)
+            site.wait_stored(recovery.formed_key(1))
+            site.write("before the first snapshot")
+            revision = _revision(site)
+            wait_until(lambda: is_archived(site.lab, 1, revision), WITHIN_S, "the last write in the log archive")
+            kill_at_once(site.lab, site.instance)
+        site.wait_serving(2)
+
+
 SCENES: dict[Callable[[Stage], None], str] = {
     life: "0.1.0",
     secured: "0.1.0",
     adopted: "0.2.0",
     rewritten: "0.3.0",
     moved: "0.3.0",
+    revived: "0.8.0",
+    replayed: "0.8.0",
 }
 """Each scene, and the first release that can play it."""

@@ -77,6 +77,11 @@ def newest_chunk(lab: Lab, generation: int) -> StoredChunk | None:
     return read_chunk(lab, found["Contents"][0]["Key"].removeprefix(prefix)) if found["KeyCount"] else None
 
 
+def is_archived(lab: Lab, generation: int, revision: int) -> bool:
+    newest = newest_chunk(lab, generation)
+    return newest is not None and newest.header["revision"] >= revision
+
+
 def wait_in_archive(lab: Lab, generation: int, revision: int = 0) -> StoredChunk:
     """Return the newest chunk, once it reaches this revision and the generation has a snapshot to replay it on."""
     wait_until(
