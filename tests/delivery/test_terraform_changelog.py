@@ -4,7 +4,6 @@ The emulated AWS installs nothing, so the packages are empty. The lab instead gi
 of etcd that its image's description names. The user's command is this checkout's throughout, as after the first step.
 """
 
-import json
 import re
 import tomllib
 from dataclasses import dataclass, field
@@ -13,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
-from lab.client import Lab
+from lab.etcd.members import ClientTls
 from lab.spec import REGION
 from tests.delivery.debs import VERSION, empty_deb
 from tests.delivery.small_production import IN_ITS_FOLDER, WITHIN_S, make_a_clone_of_the_release, public_subnet
@@ -21,9 +20,9 @@ from tests.delivery.user import MARKS, User
 from tests.kit.etcd import versions
 from tests.kit.lab import etcd_upgrade
 from tests.kit.lab.harness import wait_until, wait_whole
+from tests.kit.lab.instance_role import denials
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.recovery import RAISED_BY
-from tests.kit.lab.shell import type_on
 from tests.kit.load import steady_load
 from tests.kit.manual.changelog import Step, upgrade_steps
 from tests.kit.manual.pages import Block
@@ -43,55 +42,31 @@ def provider() -> int:
 
 
 def test_the_upgrade_steps_lose_no_write(user: User) -> None:
-    checks_out, checks, builds, edits, applies, waits, monitors, upgrades_etcd = upgrade_steps()
-    assert checks_out.commands == edits.commands == monitors.commands == [], "type the new command in this test"
+    checks_out, checks, builds, edits, applies, waits = upgrade_steps()
+    assert checks_out.commands == edits.commands == [], "type the new command in this test"
     (status,), (build,), (asks_the_group,) = checks.commands, builds.commands, waits.commands
-    plan, build_etcd = upgrades_etcd.commands
-    (line_for_tls,) = edits.lines_to_add
 
     lab, commit = user.lab, make_a_clone_of_the_release(user)
     cluster = Cluster(user, Versions(LAST_RELEASE, user.home), status)
     cluster.create_by_the_released_readme()
-    endpoint, released_instances = cluster.output("endpoint"), {each.id for each in lab.instances()}
+    endpoint = cluster.output("endpoint")
 
-    with steady_load(lab, WRITES_A_SECOND) as plain_clients:
-        plain_clients.grows()
+    with steady_load(lab, WRITES_A_SECOND) as clients:
+        clients.grows()
         user.types(f"git checkout -qf {commit}")
         cluster.wait_healthy(agent=LAST_RELEASE.name, etcd_line=LAST_RELEASE.etcd_line)
 
         cluster.edit(r'(?<=\?ref=)[^"]+', commit)
         cluster.edit(r"ami-\w+", cluster.build(build))
-        assert_the_plan_asks_for(line_for_tls, user)
-        cluster.edit(r"(?m)(?=^}$)", f"  {line_for_tls}\n")
         cluster.roll_out(applies, asks_the_group)
         cluster.wait_healthy(agent=__version__, etcd_line=LAST_RELEASE.etcd_line)
-        plain_clients.grows()
-        # The new role may not read launch templates, which the release's agents try.
-        assert [each for each in denied_calls(lab) if each[0] not in released_instances] == []
-        assert doctors_verdict_on_etcd(user) == "warning"
-        after_doctor = lab.last_call()  # it also tries reads that the role need not allow
+        clients.grows()
 
-        wait_until(lambda: "Step 1 can begin" in user.types(f"{plan} || true"), WITHIN_S, "the plan", 5)
-        cluster.edit(r"ami-\w+", cluster.build(build_etcd))
-        cluster.roll_out(applies, asks_the_group)
-        cluster.wait_healthy(agent=__version__, etcd_line="3.7")
-        plain_clients.grows()
-
-    plain_clients.assert_nothing_lost()
-    assert plain_clients.revision < RAISED_BY, "no recovery was needed"
-    assert "no step is left" in user.types(plan)
-    assert denied_calls(lab, since=after_doctor) == []
-    assert doctors_verdict_on_etcd(user) == "ok"
+    clients.assert_nothing_lost()
+    assert clients.revision < RAISED_BY, "no recovery was needed"
+    assert denials(lab) == []
     assert cluster.output("endpoint") == endpoint
-    assert tomllib.loads(cluster.output("config_toml"))["tls"] == {"mode": "off"}
-
-    # No apply marks the bucket as that of a cluster with TLS, not even one that changes the bucket's other tags.
-    cluster.edit(re.escape(line_for_tls), f'{line_for_tls}\n  tags = {{ team = "a" }}')
-    user.types(f"{IN_ITS_FOLDER}terraform apply -target=module.etcd.aws_s3_bucket.this")
-    bucket = tomllib.loads(cluster.output("config_toml"))["storage"]["bucket"]
-    assert lab.aws("s3").get_bucket_tagging(Bucket=bucket)["TagSet"] == [{"Key": "team", "Value": "a"}]
-    cluster.edit(re.escape(line_for_tls), "")
-    assert_the_plan_asks_for(line_for_tls, user)
+    assert tomllib.loads(cluster.output("config_toml"))["tls"]["mode"] == "ca"
 
 
 @dataclass
@@ -127,6 +102,10 @@ class Cluster:
         (block,) = re.findall(r"^```hcl\n(.*?)^```", (clone / "README.md").read_text(), re.MULTILINE | re.DOTALL)
         self.main_tf.write_text(Block("README.md", block).filled(examples).script + OUTPUTS)
         self.user.types(f"{IN_ITS_FOLDER}terraform init\nterraform apply")
+
+        self.user.types(IN_ITS_FOLDER + self.output("first_client"))
+        files = self.main_tf.with_name("app")
+        lab.tls = ClientTls(files / "ca.crt", files / "app.crt", files / "app.key")
         wait_whole(lab, 3, WITHIN_S)
 
     def build(self, command: str, *, released: bool = False) -> str:
@@ -175,22 +154,3 @@ class Cluster:
 
     def output(self, name: str) -> str:
         return self.user.types(f"{IN_ITS_FOLDER}terraform output -raw {name}")
-
-
-def assert_the_plan_asks_for(line: str, user: User) -> None:
-    """A user who skips the line for `tls` is stopped, and is told the same line."""
-    said = user.types(f"{IN_ITS_FOLDER}terraform init\nterraform plan -no-color", code=1)
-    assert "This cluster was not created with" in said
-    assert re.findall(r"(?m)^ +(tls = .*)$", said) == [line]
-
-
-def denied_calls(lab: Lab, since: int = 0) -> list[tuple[str, str]]:
-    """Return the instance and the operation of each."""
-    denied = (each for each in lab.calls(since) if each["status"] == 403)
-    return [(each["caller"], each["operation"]) for each in denied if each["caller"].startswith("i-")]
-
-
-def doctors_verdict_on_etcd(user: User) -> str:
-    report = type_on(user.lab, "any", Block("a test", "etcd-asg-agent doctor --json 2>/dev/null || true"))
-    (level,) = (each["level"] for each in json.loads(report)["findings"] if each["check"] == "etcd-version")
-    return level

@@ -45,10 +45,11 @@ def test_backups_stay_readable_and_private_until_a_forced_destroy(
             variables.update(more)
             (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(variables))
 
-        choose()
+        choose(tls="off")
         apply_the_released_bucket(terraform, tmp_path / "released")
         bucket, key = f"prod-etcd-{ACCOUNT}", kms.describe_key(KeyId="alias/prod-etcd")["KeyMetadata"]["Arn"]
         s3.put_object(Bucket=bucket, Key="older", Body=b"x")
+        choose(tls=None)
         with pytest.raises(TerraformFailed, match='tls = "off"'):
             terraform.plan()  # a plain destroy leaves as much, and the next apply brings that cluster back
         choose(tls="off")

@@ -1,7 +1,4 @@
-"""The module's default TLS mode: a new cluster gets mutual TLS, and a cluster of 0.7.0 keeps its mode.
-
-`test_terraform_changelog.py` upgrades a cluster that has the old default.
-"""
+"""The module's default TLS mode: a new cluster gets mutual TLS, and an existing one keeps its mode."""
 
 import json
 import re
@@ -14,7 +11,7 @@ import pytest
 from cryptography import x509
 
 from lab.client import Lab
-from lab.spec import REGION
+from lab.spec import ACCOUNT, REGION
 from tests.delivery.account import strict_account
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import running_lab, wait_until
@@ -23,7 +20,7 @@ from tests.kit.lab.own_machine import own_machine
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Block, tokens
 from tests.kit.releases import LAST_RELEASE
-from tests.kit.terraform import EXAMPLE, NEWEST, Terraform, emulated, example_in, network_of
+from tests.kit.terraform import EXAMPLE, NEWEST, Terraform, TerraformFailed, emulated, example_in, network_of
 
 pytestmark = [
     pytest.mark.delivery,
@@ -95,6 +92,21 @@ def test_the_newest_provider_marks_a_new_bucket_too(tmp_path: Path) -> None:
         (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(network_of(lab)))
         terraform("apply", *UNASKED, only_the_bucket)
         assert terraform.changes(only_the_bucket) == []
+
+
+def test_a_bucket_without_the_mark_never_gets_it_and_needs_the_line_for_tls(tmp_path: Path) -> None:
+    """A cluster that was created while the default was "off" keeps such a bucket through every upgrade."""
+    terraform, only_the_bucket = example_in(tmp_path), "-target=module.etcd.aws_s3_bucket.this"
+    with running_lab(strict_account(), tmp_path / "lab") as lab:
+        (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(network_of(lab) | {"name": "prod"}))
+        terraform("apply", *UNASKED, only_the_bucket, "-var=tls=off")
+        s3, bucket = lab.aws("s3"), f"prod-etcd-{ACCOUNT}"
+        s3.delete_bucket_tagging(Bucket=bucket)
+
+        terraform("apply", *UNASKED, only_the_bucket, "-var=tls=off", '-var=tags={team="a"}')
+        assert s3.get_bucket_tagging(Bucket=bucket)["TagSet"] == [{"Key": "team", "Value": "a"}]
+        with pytest.raises(TerraformFailed, match='tls = "off"'):
+            terraform.plan(only_the_bucket)
 
 
 def test_the_released_production_example_needs_no_new_line(tmp_path: Path) -> None:

@@ -90,7 +90,7 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
 
 
 def create_by_the_released_page(user: User) -> None:
-    """Create the cluster on Debian 12, which is not the default, and which that release's record does not name."""
+    """Create the cluster on Debian 12, which is not the default."""
     page = (user.home / "checkout/docs/get-started/production.md").read_text()
     steps_2_and_3 = page[page.index("\n## 2. ") : page.index("\n## 4. ")]
     found = re.findall(r"^ *```sh\n(.*?)^ *```", steps_2_and_3, re.MULTILINE | re.DOTALL)

@@ -113,7 +113,7 @@ def test_the_last_release_keeps_its_instances_and_its_copy(tmp_path: Path) -> No
     assert [address for address, actions in planned.items() if "delete" in actions] == []
     assert planned["module.etcd.aws_launch_template.this"] == ["no-op"], "a refresh would replace every volume"
     assert planned["module.etcd.aws_iam_role.this"] == planned["module.copy.aws_iam_role.this"] == ["no-op"]
-    assert planned['module.etcd.aws_autoscaling_group.this["prod"]'] == ["update"], "it gets the tag of its image"
+    assert planned['module.etcd.aws_autoscaling_group.this["prod"]'] == ["no-op"]
     assert ("autoscaling", "StartInstanceRefresh") not in calls
     assert planned["module.copy.aws_s3_bucket.this"] == planned["module.copy.aws_kms_key.this"] == ["no-op"]
 

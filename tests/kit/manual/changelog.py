@@ -17,11 +17,6 @@ class Step:
     def commands(self) -> list[str]:
         return re.findall(r"`((?:etcd-asg-agent|deploy/\w+|terraform|aws|git|make|pipx) [^`]+)`", self.text)
 
-    @property
-    def lines_to_add(self) -> list[str]:
-        """The arguments for the Terraform module."""
-        return re.findall(r"`(\w+ = [^`]+)`", self.text)
-
 
 def since_the_last_release() -> str:
     """Return this release's section, from its upgrade steps on."""
