@@ -1,72 +1,21 @@
-"""Decodes the stored history, and another agent's view or summary, when they arrive.
+"""Reads the facts that only a sentence states, when it arrives from the stored history or from another agent.
 
-Code reads fields, and never a sentence. But release 0.7.0 states some facts only in its sentences, and it drops the
-fields that it does not know when it passes a change on. So this module adds the missing fields to the JSON, from those
-sentences. No other module may read one.
+Code reads fields, and never a sentence. No other module may make an exception to that.
 
-- The words here are those of 0.7.0. They stay as they are when a message is reworded.
-- 0.7.0 reads the same words in what this release writes. `tests/summary/test_released_views.py` checks that.
-- A field that is present is left alone. So is JSON of an unexpected shape: the caller's conversion rejects it.
+- Release 0.7.0 and earlier stored a change's event only in its sentence. `changes_in` adds the missing fields. The
+  words of `_SENTENCES` are the stored ones, and stay as they are when a message is reworded.
+- An agent's reasons have no fields for their parts. The last release writes and reads the same words.
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from agent.model.change import ALERT, ETCD, ETCD_VERSION, LEADER, PROBLEM, QUORUM, ROLE, Change, Event, Turn
 from agent.model.documents import Document
 
-Json = Mapping[str, Any]
-
-
-def decoded_view(view: Any) -> Any:
-    """Return the JSON of an agent's `/view`, with the fields that its sentences imply."""
-    for path in ("activity.advice", "recovery.advice", "recovery.way_out"):
-        view = _decoded_at(view, path, _decoded_step)
-    return _decoded_at(view, "changes", _decoded_change)
-
-
-def decoded_summary(summary: Any) -> Any:
-    """Return the JSON of `summary` in an agent's `/status`, with the fields that its sentences imply."""
-    for path in ("advice", "problems.advice"):
-        summary = _decoded_at(summary, path, _decoded_step)
-    return _decoded_at(summary, "changes", _decoded_change)
-
-
-def changes_in(document: Json) -> tuple[Change, ...]:
-    """Return the changes in a stored list, or in an agent's `/history`. Raise ValueError if they are invalid."""
-    decoded = _decoded_at(document, "changes", _decoded_change)
-    return tuple(map(Change.from_document, Document(decoded).sequence("changes", Document.within)))
-
-
-def _decoded_at(value: Any, path: str, decode: Callable[[Json], Json]) -> Any:
-    """Return a copy of the JSON in which each object at the path is decoded.
-
-    Dots in the path lead into nested objects. A list stands for each of its items.
-    """
-    if isinstance(value, list):
-        return [_decoded_at(item, path, decode) for item in value]
-    if not isinstance(value, Mapping):
-        return value
-    if not path:
-        return decode(value)
-
-    key, _, rest = path.partition(".")
-    return {**value, key: _decoded_at(value[key], rest, decode)} if key in value else value
-
-
-# ---- Advice, and an agent's reasons
-
-
-def _decoded_step(step: Json) -> Json:
-    what = str(step.get("what"))
-    implied = {
-        "as_operator": "it needs an operator's credentials" in what,
-        "forbids_termination": "terminate no member" in what,
-        "if_late": step.get("only_if") == "that does not happen",
-        "is_dated": step.get("do") == "wait" and re.search(r"\d\d:\d\d UTC", what) is not None,
-    }
-    return {**implied, **step}
+# ---- An agent's reasons
 
 
 def without_blockers(because: str) -> str:
@@ -121,15 +70,22 @@ _SENTENCES: Mapping[str, Mapping[str, Event | Turn]] = {
 """By a subject's topic or aspect, the event that each sentence states. A named group is a further field of `Change`."""
 
 
-def _decoded_change(change: Json) -> Json:
-    subject, text = change.get("subject"), change.get("text")
-    if change.get("event") or not isinstance(subject, str) or not isinstance(text, str):
+def changes_in(document: Mapping[str, Any]) -> tuple[Change, ...]:
+    """Return the changes in a stored list, or in an agent's `/history`. Raise ValueError if they are invalid."""
+    stored = Document(document).sequence("changes", Document.within)
+    return tuple(_with_its_event(Change.from_document(change)) for change in stored)
+
+
+def _with_its_event(change: Change) -> Change:
+    """Return the change with the fields that its sentence implies, unless it has an event already."""
+    if change.event:
         return change
 
     # Only the sentences of this subject count: an operator's reason for a hold may end like any other.
-    first_word, _, aspect = subject.partition(" ")
+    first_word, _, aspect = change.subject.partition(" ")
     sentences = _SENTENCES.get(first_word if first_word in (LEADER, PROBLEM) else aspect, {})
     for sentence, event in sentences.items():
-        if match := re.fullmatch(sentence, text):
-            return {**change, "event": event.value, **match.groupdict()}
+        if match := re.fullmatch(sentence, change.text):
+            named = match.groupdict()
+            return replace(change, event=event.value, value=named.get("value", ""), former=named.get("former", ""))
     return change

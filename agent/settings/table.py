@@ -4,8 +4,8 @@ A value is *doubtful* if it parses, but was probably meant otherwise. `Key=a,Val
 tag a=b, but is read here as two tags, named Key and Value. `Table.doubt` finds such values. Whether a doubtful value is
 refused depends on its form, because an upgrade of the agent must not refuse the settings of a running cluster:
 
-- A cluster may run with a doubtful value in a TOML table, or in `a=1,b=2` in a variable or a flag, because 0.7.0
-  accepts those. So they are accepted here. The loader calls `Table.doubt` afterwards, and only warns.
+- A cluster may run with a doubtful value in a TOML table, or in `a=1,b=2` in a variable or a flag, because the last
+  release accepts those. So they are accepted here. The loader calls `Table.doubt` afterwards, and only warns.
 - A doubtful value is refused in JSON, in a string in the file, or with a name that needs normalising.
 """
 

@@ -98,7 +98,7 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
 
 
 def _in_order(change: Change) -> tuple[datetime, str, str, bool]:
-    """Return the sort key. An agent of another release may pass on a copy without `served_at`, which comes second."""
+    """Return the sort key. Stored history may also have a copy without `served_at`, which comes second."""
     return change.at, change.subject, change.text, change.served_at is None
 
 

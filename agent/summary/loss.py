@@ -98,7 +98,7 @@ def loss(
     # 4. The log archive adds nothing: there is nothing to replay it on, no agent reports on it, or it is unused.
     # Without a snapshot, `since_snapshot` counts from the generation's start.
     since_snapshot = _since_snapshot(evidence, statuses, snapshots)
-    has_base = snapshots.newest is not None or _is_replayable_from_start(evidence, views, archive)
+    has_base = snapshots.newest is not None or _is_replayable_from_start(views, archive)
     if not has_base or since_snapshot is None:
         waiting = None if archive is None else _waiting(archive, NO_SNAPSHOT)
         return Loss(_seconds(since_snapshot), waiting, is_protected=False)
@@ -124,19 +124,11 @@ def loss(
     return _with_backlog(min(since_snapshot, since_chunk), archive, evidence, before)
 
 
-def _is_replayable_from_start(evidence: Evidence, views: Sequence[AgentView], archive: LogArchive | None) -> bool:
+def _is_replayable_from_start(views: Sequence[AgentView], archive: LogArchive | None) -> bool:
     """Return whether a recovery would replay the log archive, although the generation has no snapshot."""
     is_in_use = archive is not None and archive.state not in UNUSED
     continues_start = all(view.shipper is not None and view.shipper.continues_snapshot for view in views)
-    return is_in_use and continues_start and _all_replay_on_start(evidence)
-
-
-def _all_replay_on_start(evidence: Evidence) -> bool:
-    """Return whether each agent that has sent a view would replay the log archive of a generation without a snapshot.
-
-    An agent of release 0.7.0 ignores those chunks, and any agent may be the one that writes the next record.
-    """
-    return all(answer.view.replays_on_start for answer in evidence.agents.values() if answer.view is not None)
+    return is_in_use and continues_start
 
 
 def _why_not_replayable(views: Sequence[AgentView], newest: Shipper) -> str:
@@ -246,8 +238,6 @@ def _recent_restorable(evidence: Evidence, snapshots: Snapshots) -> Restorable |
     restorable = evidence.facts.restorable
     if restorable is None or restorable.generation != snapshots.generation:
         return None
-    if restorable.archive_alone_until is not None and not _all_replay_on_start(evidence):
-        return None
     return restorable if evidence.now - restorable.read_at <= RESTORABLE_FOR else None
 
 
@@ -255,7 +245,7 @@ def _may_be_in_archive_alone(evidence: Evidence, snapshots: Snapshots) -> bool:
     """Return whether the generation has no snapshot, but an agent knows chunks that continue its start."""
     shippers = (view.shipper for view in evidence.views if view.shipper is not None)
     has_chunks = any(shipper.generation == snapshots.generation and shipper.continues_snapshot for shipper in shippers)
-    return snapshots.newest is None and has_chunks and _all_replay_on_start(evidence)
+    return snapshots.newest is None and has_chunks
 
 
 def _may_be_a_rescue(evidence: Evidence, snapshots: Snapshots) -> bool:

@@ -45,7 +45,7 @@ KEPT = "kept"
 TRUE_WORDS = ("true", "yes", "on", "1")
 """The values of `volumes.kept` that the agent reads as true, in any case."""
 
-ASSIGNMENT = re.compile(r"^\s*(export[ \t]+)?DEVICE\s*=[ \t]*(.*?)\s*$", re.MULTILINE)
+ASSIGNMENT = re.compile(r"^\s*(?:export[ \t]+)?DEVICE\s*=[ \t]*(.*?)\s*$", re.MULTILINE)
 COMMENTED = re.compile(r"""(?:("[^"]*"|'[^']*'|[^\s"'#]+)[ \t]+)?#.*""")
 
 MIB = 1 << 20
@@ -99,17 +99,8 @@ def asked_for(config: Path) -> str | None:
     for line in map(str.strip, ASSIGNMENT.sub("", text).splitlines()):
         if line and not line.startswith("#"):
             print(f"Warning: {config}: {line!r} is ignored: only DEVICE=NAME is read", file=sys.stderr)
-    assignments = [("", ""), *ASSIGNMENT.findall(text)]
-    name = _name_in(assignments[-1][1])
-
-    # The image of 0.7.0 prefers a line without `export`. The same user data must not select another disk unnoticed.
-    plain = [_name_in(value) for export, value in assignments if not export][-1]
-    if plain and plain != name:
-        raise GivenUp(
-            f"{config} has DEVICE={plain} and then export DEVICE={name}. No etcd starts on this instance. "
-            "Remove one of these lines"
-        )
-    return name or None
+    values = ["", *ASSIGNMENT.findall(text)]
+    return _name_in(values[-1]) or None
 
 
 def _name_in(value: str) -> str:

@@ -374,7 +374,7 @@ def test_every_path_that_the_manifest_skips_has_a_reason() -> None:
         ("DEVICE=\nexport DEVICE='/dev/xvdb' # appended to the image's file\n", "/dev/xvdb"),
         ("export DEVICE=/dev/xvdb\nDEVICE=/dev/xvdc\n", "/dev/xvdc"),
         ("export DEVICE=/dev/xvdb\nDEVICE=\n", None),
-        ("DEVICE=/dev/xvdb\nexport DEVICE=/dev/xvdb\n", "/dev/xvdb"),
+        ("DEVICE=/dev/xvdb\nexport DEVICE=/dev/xvdc\n", "/dev/xvdc"),
     ],
 )
 def test_the_device_setting_is_parsed(tmp_path: Path, capsys, text: str, device: str | None) -> None:
@@ -390,13 +390,6 @@ def test_a_line_of_another_form_selects_no_other_disk(tmp_path: Path, capsys, li
     (warning,) = capsys.readouterr().err.splitlines()
     assert line in warning
     assert "is ignored" in warning
-
-
-@pytest.mark.parametrize("exported", ["/dev/xvdc", ""])
-def test_an_export_that_contradicts_an_earlier_line_is_refused(tmp_path: Path, exported: str) -> None:
-    (tmp_path / "data-volume").write_text(f"DEVICE=/dev/xvdb\nexport DEVICE={exported}\n")
-    with pytest.raises(GivenUp, match=rf"DEVICE=/dev/xvdb and then export DEVICE={exported}\. "):
-        data_volume.asked_for(tmp_path / "data-volume")
 
 
 @pytest.mark.parametrize("device", ["xvdzz", "$DISK", "/dev/xvdzz;", "/dev/xvdzz#2"])

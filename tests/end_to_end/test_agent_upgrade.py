@@ -68,7 +68,7 @@ def test_upgrade_and_downgrade_by_replacing_the_instances_under_load(make_lab: M
 def test_a_total_loss_is_recovered_with_released_initial_members(
     make_lab: MakeLab, versions: Versions, released_members: int
 ) -> None:
-    """The released agents choose their raft index by the claims, and must choose the one that ours restore at."""
+    """The released agents and ours must restore at the same raft index."""
     lab = make_lab(**versions.lab, settings=UNDER_LOAD)
     harness.wait_whole(lab, 3, 120)
     instances = lab.instances()

@@ -14,7 +14,7 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import alert_of, summary_of, wait_until
 from tests.kit.lab.log_archive import SETTINGS, SLOW_DOWN, kill_at_once
 from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
-from tests.kit.lab.stored_chunks import chunk_keys, newest_chunk, read_chunk, wait_in_archive
+from tests.kit.lab.stored_chunks import chunk_keys, is_archived, read_chunk, wait_in_archive
 from tests.kit.load import Writer, steady_load
 from tests.kit.releases import CHECKOUT, Release
 
@@ -101,7 +101,6 @@ def test_generations_that_never_get_a_snapshot_are_protected_and_lose_nothing(ma
 def test_the_release_recovers_what_was_shipped_from_the_first_entry(
     make_lab: MakeLab, release: Release, tmp_path: Path, has_snapshot: bool
 ) -> None:
-    """By itself, the release keeps a generation's source, and its archived writes only once it has a snapshot."""
     versions = Versions(release, tmp_path)
     versions.set_default(CHECKOUT)
     lab = make_lab(**versions.lab, settings=SETTINGS, pace=recovery.PACE, instances=0)
@@ -115,19 +114,18 @@ def test_the_release_recovers_what_was_shipped_from_the_first_entry(
     lab.fault(**uploads_of(2))
     second = archived_writes(lab, 2)
     assert recovery.manifests(lab, 2) == []
-    later = []
+    loads = [first, second]
     if has_snapshot:
         lab.clear_faults()
         recovery.wait_snapshot(lab, 2)
-        later = [second, archived_writes(lab, 2)]
+        loads.append(archived_writes(lab, 2))
 
     versions.set_default(versions.released)
     kill_at_once(lab, *lab.instances())
     lab.clear_faults()
-    evidence = recovery.wait_recovered(lab, 3)["cause"]["evidence"]
+    recovery.wait_recovered(lab, 3)
     assert not any(map(runs_this_checkout, lab.instances()))
-    assert [write for load in (first, *later) for write in load.missing()] == []
-    assert ("no valid snapshot to replay it on" in str(evidence.get("passed_over"))) == (not has_snapshot)
+    assert [write for load in loads for write in load.missing()] == []
 
 
 def uploads_of(generation: int) -> dict[str, Any]:
@@ -141,8 +139,3 @@ def archived_writes(lab: Lab, generation: int) -> Writer:
         load.grows(20)
     wait_until(partial(is_archived, lab, generation, load.revision), 60, "the last write in the log archive")
     return load
-
-
-def is_archived(lab: Lab, generation: int, revision: int) -> bool:
-    newest = newest_chunk(lab, generation)
-    return newest is not None and newest.header["revision"] >= revision

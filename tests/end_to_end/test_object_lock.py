@@ -8,7 +8,7 @@ from lab.client import Lab
 from tests.kit.lab.cluster_bucket import fill
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import wait_until, wait_whole
-from tests.kit.lab.instance_role import RolePolicy, denials
+from tests.kit.lab.instance_role import denials
 from tests.kit.lab.locked_bucket import lock
 from tests.kit.lab.log_archive import kill_at_once, with_snapshots, write_and_archive
 from tests.kit.lab.mixed_fleet import Versions
@@ -26,11 +26,7 @@ def test_this_agent_sends_checksums_whatever_the_sdk_is_told(make_lab: MakeLab) 
 
 
 def test_a_released_agent_works_too(make_lab: MakeLab, release: Release, tmp_path: Path) -> None:
-    lab = empty_lab(make_lab, **Versions(release, tmp_path).lab)
-    # The lab has today's role, and the release's role may also read launch templates.
-    role = RolePolicy(lab)
-    role.put([*role.statements(), {"Effect": "Allow", "Action": "ec2:DescribeLaunchTemplateVersions", "Resource": "*"}])
-    live_under_the_lock(lab)
+    live_under_the_lock(empty_lab(make_lab, **Versions(release, tmp_path).lab))
 
 
 def empty_lab(make_lab: MakeLab, **wanted: object) -> Lab:

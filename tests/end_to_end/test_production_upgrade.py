@@ -28,9 +28,6 @@ def test_a_mixed_fleet_under_the_released_policies(make_production, release, tmp
     RolePolicy(lab).put(json.loads(released_policy("instance"))["Statement"])
     operator = production.administrator.under("released-operator", released_policy("operator"))
     viewer = production.administrator.under("released-viewer", released_policy("viewer"))
-    # The lab began with today's role, which no longer lets the released agents read launch templates.
-    before_the_released_policy = denials(lab)
-    assert {each.split()[0] for each in before_the_released_policy} <= {"DescribeLaunchTemplateVersions"}
 
     cast = recovery.roles(lab)
     versions.switch(lab, cast.one, CHECKOUT)
@@ -46,7 +43,7 @@ def test_a_mixed_fleet_under_the_released_policies(make_production, release, tmp
     assert_commands_work(production, operator, viewer)
     released_status = released_command.run("status", "--check", "--cluster", "prod")
     assert succeeded(released_status).startswith("Healthy")
-    assert denials(lab) == before_the_released_policy
+    assert denials(lab) == []
     assert sample(lab, "problem", problem="EtcdCannotHeal") == 0
 
 

@@ -53,7 +53,7 @@ def requests_of_agents(lab: Lab, since: int) -> list[dict]:
 
 @pytest.mark.parametrize("protection", ["the setting", "the policy"])
 def test_a_strangers_bucket_fences_no_member_and_receives_nothing(make_lab: MakeLab, protection: str) -> None:
-    """Each protection is alone, and as it is by default. The policy is all that an agent of the last release has."""
+    """Each protection is alone, and as it is by default."""
     by_setting = protection == "the setting"
     lab = make_lab(settings={**QUICK, "storage": {} if by_setting else {"owner": ""}}, pace=PACE, enforces_iam=True)
     wait_whole(lab, 3)

@@ -9,8 +9,11 @@ from tests.kit.releases import LAST_RELEASE, RELEASES
 CHECKED = ("agent/**/*.py", "lab/**/*.py", "docs/**/*.md", "docs/*.yaml", "docs/*.json", "*.md", "contributing/*.md")
 ON_UPGRADES = {"CHANGELOG.md", "docs/tasks/upgrade.md"}
 READERS_OF_STORED_DATA = {
+    "agent/bucket/client.py",
     "agent/decide/membership/initial_slot.py",
+    "agent/model/arrivals.py",
     "agent/model/bucket/client_record.py",
+    "agent/model/bucket/snapshot.py",
     "agent/model/bucket/stored_hold.py",
     "agent/tls/certificate_sets.py",
     "agent/tls/signing.py",

@@ -12,10 +12,8 @@ from tests.kit.releases import LAST_RELEASE
 pytestmark = pytest.mark.tier("push")  # they need git and its history
 
 PRINTING = ("agent", "deploy", "docs", "packer", "systemd", "terraform-example")
-NOT_SERVED = {"CHANGELOG.md", "reference/older-releases.md"}
-"""Of its site's pages, the changelog never had a route. The other page was about the releases before it."""
-ONLY_IN_COMMENTS = {"docs/architecture.md", "docs/how-it-works/design.md"}
-"""Its source names these contributors' pages in a docstring and a comment, and never prints them."""
+NOT_SERVED = {"CHANGELOG.md"}
+"""Of its site's pages, the changelog never had a route."""
 
 
 @pytest.fixture(scope="module")
@@ -42,7 +40,7 @@ def test_every_page_and_file_for_users_is_served(released):
 
 
 def test_every_printed_path_is_a_page(printed):
-    paths = set(re.findall(r"docs/[\w/-]+\.md", printed)) - ONLY_IN_COMMENTS
+    paths = set(re.findall(r"docs/[\w/-]+\.md", printed))
     assert "docs/tasks/tls.md" in paths
     assert [each for each in paths if not (ROOT / each).is_file()] == []
 

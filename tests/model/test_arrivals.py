@@ -1,22 +1,15 @@
-"""What release 0.7.0 says only in a sentence arrives as fields."""
+"""What stored history or an agent's reason says only in a sentence arrives as values."""
 
 from dataclasses import replace
 
 import pytest
 
-from agent.model.arrivals import (
-    awaited_at_start,
-    changes_in,
-    decoded_summary,
-    decoded_view,
-    denial_in,
-    without_blockers,
-)
+from agent.model.arrivals import awaited_at_start, changes_in, denial_in, without_blockers
 from agent.model.change import Change, Event, Turn
 from agent.summary.views import NO_VIEW_YET, WAITS_FOR
 from tests.kit.examples.cluster import NOW, A, B
 
-OF_THE_RELEASE = [
+STORED = [
     Change(NOW, "leader", "i-a is the leader", Event.LEADS, A),
     Change(NOW, "1f role", "10.0.0.4 is now a learner", Event.IS_LEARNER, "10.0.0.4"),
     Change(NOW, "1f role", "i-a is now a voter", Event.IS_VOTER, A),
@@ -39,16 +32,14 @@ OF_THE_RELEASE = [
 ]
 
 
-@pytest.mark.parametrize("change", OF_THE_RELEASE, ids=lambda change: change.text)
+@pytest.mark.parametrize("change", STORED, ids=lambda change: change.text)
 def test_a_sentence_gives_its_fields(change: Change) -> None:
     sent = {"changes": [Change(change.at, change.subject, change.text).to_document()]}
     assert changes_in(sent) == (change,)
-    assert decoded_view(sent) == {"changes": [change.to_document()]}
-    assert decoded_summary(sent) == {"changes": [change.to_document()]}
 
 
 def test_fields_count_whatever_the_sentence_says() -> None:
-    changes = tuple(replace(change, text="i-c fell silent") for change in OF_THE_RELEASE if change.event)
+    changes = tuple(replace(change, text="i-c fell silent") for change in STORED if change.event)
     assert changes_in({"changes": [change.to_document() for change in changes]}) == changes
 
 
@@ -59,30 +50,9 @@ def test_an_event_of_a_later_release_is_kept() -> None:
 
 
 @pytest.mark.parametrize("sent", [None, 7, {}, {"changes": "none"}, {"changes": [1, {"subject": 1, "text": None}]}])
-def test_another_shape_is_left_for_the_caller_to_reject(sent: object) -> None:
-    assert decoded_view(sent) == sent
-
-
-FLAGS = ("as_operator", "forbids_termination", "if_late", "is_dated")
-
-
-@pytest.mark.parametrize(
-    ("step", "flag"),
-    [
-        ({"do": "run", "what": "it says why; it needs an operator's credentials"}, "as_operator"),
-        ({"do": "repair", "what": "fix that cause, and terminate no member until then"}, "forbids_termination"),
-        ({"do": "terminate", "only_if": "that does not happen"}, "if_late"),
-        ({"do": "wait", "what": "terminate i-a when its hook times out (at about 12:15 UTC)"}, "is_dated"),
-        ({"do": "repair", "what": "check for lost writes before 12:15 UTC"}, None),
-        ({"do": "repair", "what": "terminate no member", "forbids_termination": False}, None),
-    ],
-)
-def test_a_step_without_its_flags_gets_those_that_its_words_imply(step, flag):
-    view = decoded_view({"activity": {"advice": [step]}, "recovery": {"advice": [step], "way_out": [step]}})
-    summary = decoded_summary({"advice": [step], "problems": [{"advice": [step]}]})
-    places = (view["activity"], view["recovery"], summary, summary["problems"][0])
-    for (decoded,) in (*(place["advice"] for place in places), view["recovery"]["way_out"]):
-        assert [name for name in FLAGS if decoded[name]] == ([flag] if flag else [])
+def test_another_shape_is_invalid(sent) -> None:
+    with pytest.raises(ValueError, match=r"changes|object"):
+        changes_in(sent)
 
 
 def test_the_ends_of_an_agents_reasons():

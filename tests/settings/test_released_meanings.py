@@ -93,9 +93,8 @@ def test_what_a_release_accepts_keeps_its_value_and_the_release_reads_the_normal
     wanted = [*now, *(form for _, form in printed)]
     compared = [each for each in zip(asked + again, then, wanted, strict=True) if each[1] != "no such setting"]
     assert [(case, old, new) for case, old, new in compared if old is not None and old != new] == []
-    # "auto" is the new default, so no file needs it. The changelog says to leave it out while a return is possible.
     refused = [case for case, old in zip(again, then[len(asked) :], strict=True) if old is None]
-    assert refused == [("storage.owner", "read", "auto")]
+    assert refused == []
     assert sum(old is not None for _, old, _ in compared) > 1000, "the release accepts enough of the cases"
 
 
@@ -122,12 +121,6 @@ def test_a_data_volume_file_with_which_a_release_ran_names_the_same_device(tmp_p
             device = released["asked_for"](file)
         except released["GivenUp"]:
             continue
-        assignments = [line for line in lines if line.strip().startswith(("DEVICE", "export DEVICE"))]
-        if device and assignments[-1].startswith("export") and not assignments[-1].endswith(device):
-            # The release ignored that `export`. The changelog has the step: remove one of the two lines.
-            with pytest.raises(data_volume.GivenUp, match="Remove one of these lines"):
-                data_volume.asked_for(file)
-        elif device and "#" not in device:
-            assert data_volume.asked_for(file) == device, lines
-            ran += 1
+        assert data_volume.asked_for(file) == device, lines
+        ran += 1
     assert ran > 500

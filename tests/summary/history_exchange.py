@@ -27,11 +27,6 @@ from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C
 from tests.summary.scene import Scene
 
-try:
-    from agent.model.arrivals import decoded_view
-except ImportError:  # the last release reads the sentences wherever it needs them
-    decoded_view = dict
-
 
 def stored_by(scene, name):
     """Return what this agent shares, what it writes to its disk, and what it uploads."""
@@ -77,7 +72,7 @@ def pass_on():
     scene = Scene()
     scene.passes(300)
     own_witnesses = scene.witnesses
-    answer = AgentAnswer(AgentState.RUNNING, msgspec.convert(decoded_view(given["view"]), AgentView))
+    answer = AgentAnswer(AgentState.RUNNING, msgspec.convert(given["view"], AgentView))
 
     def ask(address):
         return answer if address == ex.IPS[A] else own_witnesses.agent(address)

@@ -24,7 +24,7 @@ from agent.summary.views import AgentAnswer, AgentView
 from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C
-from tests.kit.examples.log_archive import header
+from tests.kit.examples.log_archive import SERIES, ending_with, header
 from tests.summary.scene import TESTED, Scene
 
 
@@ -64,7 +64,27 @@ def denied_backups(scene):
         scene.quiet_round(name, shipping=shipping, manifest=ex.manifest())
 
 
-INCIDENTS = (stopped_member, disk_about_to_end, no_quorum, full_database, failed_restore_test, denied_backups)
+def no_quorum_before_the_first_snapshot(scene):
+    series = replace(SERIES, first_index=1, cluster_id=ex.record(A, B, C).initial_cluster_id)
+    scene.has_snapshots()
+    for name in (A, B, C):
+        example = ex.a_lost_three(name).remembering(manifest=None, listed=())
+        # Only A has read the log archive, so B must take what it holds from A's view.
+        read = {"log_archive": ending_with(header(series=series))} if name == A else {}
+        scene.plays(example.seeing(snapshots=(), manifest=None, **read))
+        scene.answers[name] = ex.SILENT
+    scene.listing = ex.fleet(*map(ex.instance, (A, B, C)))
+
+
+INCIDENTS = (
+    stopped_member,
+    disk_about_to_end,
+    no_quorum,
+    no_quorum_before_the_first_snapshot,
+    full_database,
+    failed_restore_test,
+    denied_backups,
+)
 
 
 def scene_of(incident):

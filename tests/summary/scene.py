@@ -57,7 +57,6 @@ class Scene:
         self.states: dict[InstanceId, AgentState] = {}  # of agents that are not simply running
         self.waits_for: dict[InstanceId, str] = {}  # of starting agents
         self.clocks: dict[InstanceId, timedelta] = {}  # how far those of the asked agents are ahead
-        self.omitted: dict[InstanceId, str] = {}  # a field that an agent's release does not send in its view
         for each in (A, B, C) if first_rounds else ():
             self.plays(ex.a_healthy_three(each).seeing(hold=None, snapshots=self.listed))
 
@@ -143,7 +142,6 @@ class Scene:
             return AgentAnswer(state, waits_for=self.waits_for.get(name, ""))
         sent = self.agents[name].view(self.now + self.clocks.get(name, timedelta(0)))
         document = json.loads(json.dumps(plain(sent)))
-        document.pop(self.omitted.get(name), None)
         view = msgspec.convert(document, AgentView)
         return AgentAnswer(state, view, f"http://{address}:9379/")
 

@@ -405,7 +405,7 @@ def test_the_changes_and_the_verdict_say_that_a_source_was_passed_over(scene: Sc
     assert "was skipped" in scene.summary().todo
 
 
-def test_before_the_first_snapshot_the_archive_counts_only_if_every_agent_would_replay_it(scene: Scene) -> None:
+def test_before_the_first_snapshot_the_archive_counts_if_it_continues_the_start(scene: Scene) -> None:
     series = replace(SERIES, first_index=1, cluster_id=ex.record(A, B, C).initial_cluster_id)
 
     def ships(name: InstanceId, shipping: Shipping) -> None:
@@ -416,13 +416,6 @@ def test_before_the_first_snapshot_the_archive_counts_only_if_every_agent_would_
         ships(name, Shipping(State.SHIPPING, header(1000, series=series)))
     assert (scene.summary().backups.protected, found(scene)) == (True, (0, State.SHIPPING))
 
-    # An agent of release 0.7.0 could lead the recovery, even if its member is down.
-    scene.omitted[C] = "replays_on_start"
-    scene.answers[C] = ex.SILENT
-    assert scene.summary().backups.protected is False
-
-    scene.omitted.clear()
-    scene.reports(C)
     ships(C, Shipping(State.WAITING))
     assert scene.summary().backups.protected is False
 
@@ -449,17 +442,6 @@ def has_lost_its_quorum_without_a_snapshot(scene: Scene) -> None:
     scene.listing = ex.fleet(*map(ex.instance, (A, B, C)))
 
 
-def test_without_a_quorum_the_archive_alone_counts_only_if_every_agent_would_replay_it(scene: Scene) -> None:
+def test_without_a_quorum_the_archive_alone_counts(scene: Scene) -> None:
     has_lost_its_quorum_without_a_snapshot(scene)
     assert line(scene, "at risk").startswith("writes until ")
-
-    scene.omitted[C] = "replays_on_start"
-    assert line(scene, "at risk").startswith("all writes of this generation")
-    assert scene.summary().saved_until == ex.record(A, B, C).created_at
-
-
-def test_an_agent_that_ignores_the_archive_alone_is_not_told_that_it_has_the_writes(scene: Scene) -> None:
-    """An agent of release 0.7.0 takes `archive_until` from any view, and shows it as `saved_until`."""
-    has_lost_its_quorum_without_a_snapshot(scene)
-    scene.summary()
-    assert scene.agents[B].view(scene.now).facts.restorable.archive_until is None

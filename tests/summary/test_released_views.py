@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from agent.cli.history import downtime
-from agent.model.arrivals import decoded_summary
 from agent.model.bucket.generation import Cause
 from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.recorded_changes import Batch, BatchName
@@ -67,6 +66,13 @@ def test_each_reads_the_others_view_and_status(released, reader_is_released):
                 assert " ".join(step["command"]) in str(understood["screen"]), incident
 
 
+@pytest.mark.parametrize("reader_is_released", [True, False])
+def test_each_counts_the_log_archive_that_the_other_has_read_before_the_first_snapshot(released, reader_is_released):
+    reader, writer = (released, CHECKOUT) if reader_is_released else (CHECKOUT, released)
+    understood = run(reader, "read", run(writer, "write"))["no_quorum_before_the_first_snapshot"]
+    assert understood["summary"]["backups"]["saved_by_archive_alone"]
+
+
 def test_the_last_release_reads_the_view_and_the_history_of_an_agent_that_starts_instances(released):
     scene = Scene(first_rounds=False)
     example = revivals.claimed(revivals.two_stopped())
@@ -90,9 +96,7 @@ def test_no_value_or_required_field_differs(released):
     """A reader discards the whole document if it does not know one value of an enum, or misses one field."""
     current = run(CHECKOUT, "describe")
     earlier = run(released, "describe")
-    # The last release's view may name a key's prefix, which needs no login. That optional fact is not shared any more.
-    del earlier["LargestPrefix"], earlier["Facts"]["properties"]["largest_prefix"]
-    earlier["FailingService"] = earlier.pop("Outage")  # the name of a class is not sent
+    del earlier["AgentView"]["properties"]["always_fences"]  # the last release sends it, but does not read it
     for name, schema in earlier.items():
         assert current[name].get("enum") == schema.get("enum"), name
         assert current[name].get("required") == schema.get("required"), name
@@ -132,7 +136,7 @@ def test_an_outage_and_an_upgrade_show_whichever_release_records_or_passes_them_
         assert outage.ended_by >= NOW + timedelta(minutes=5)
 
 
-def test_the_last_release_passes_on_and_reads_the_lines_that_it_never_writes(released):
+def test_the_last_release_passes_on_and_reads_an_upgrade_and_a_failed_read(released):
     scene = Scene()
     healthy = scene.summary(A)
     a, *others = healthy.members
@@ -160,29 +164,6 @@ def test_the_last_release_reads_the_backups_that_say_whether_the_archive_was_beh
     assert run(released, "read-backups", stored, HISTORY) == [header.at.isoformat()] * 3
 
 
-def test_the_last_release_concludes_from_each_sentence_what_the_fields_say(released):
+def test_the_last_release_concludes_the_same_from_each_event(released):
     stored = {"changes": [change.to_document() for change in changes_of_each_event()]}
     assert run(released, "understand", stored, HISTORY) == run(CHECKOUT, "understand", stored, HISTORY)
-
-
-def test_each_finds_the_flags_of_the_others_steps(released):
-    """The last release has no such fields. It looks for the same words as `decoded_summary`."""
-    flags = ("as_operator", "forbids_termination", "if_late", "is_dated")
-
-    def flagged(served, as_received):
-        del served["version"]
-        summaries = {incident: as_received(sent["summary"]) for incident, sent in served.items()}
-        steps = ((name, step) for name, each in summaries.items() for one in each["problems"] for step in one["advice"])
-        return {(incident, flag) for incident, step in steps for flag in flags if step[flag]}
-
-    def by_its_words(summary):
-        without_flags = json.loads(
-            json.dumps(summary), object_hook=lambda it: {key: it[key] for key in it.keys() - flags}
-        )
-        return decoded_summary(without_flags)
-
-    ours = run(CHECKOUT, "write")
-    by_fields = flagged(dict(ours), dict)
-    assert {flag for _, flag in by_fields} == set(flags)
-    assert flagged(dict(ours), by_its_words) == by_fields
-    assert flagged(run(released, "write"), decoded_summary) == by_fields

@@ -137,7 +137,7 @@ def _give_up_initial_slot(s: Situation, identity: Identity, record: GenerationRe
         return None
     if isinstance(s.observed.claim, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"this initial member joins once its claim is read: it is {s.observed.claim}")
-    claim = record.claim_of(s.me.instance, identity.nonce)
+    claim = Claim(s.me.instance, identity.nonce)
     return do(WriteClaim(record.generation, claim), "this initial member joins as a new member, and gives up its slot")
 
 

@@ -41,11 +41,8 @@ def best_survivors(reports: Iterable[Report]) -> list[Report]:
     ranked = sorted(candidates, key=_completeness, reverse=True)
     longest = [report for report in ranked if logs[report.instance].end == logs[ranked[0].instance].end]
 
-    # A rescue keeps the member's database, so a member that differs comes last. An agent that does not know of this
-    # would keep the order above, and two agents could then wait for each other's turn. So that order stays beside one.
-    if any(report.differing is None for report in longest):
-        return longest
-    differing = {member for report in usable for member in report.differing or ()}
+    # A rescue keeps the member's database, so a member that differs comes last.
+    differing = {member for report in usable for member in report.differing}
     return sorted(longest, key=lambda report: report.member_id in differing)
 
 

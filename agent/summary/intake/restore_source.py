@@ -48,8 +48,6 @@ def restorable_in(observed: Observation, head: GenerationRecord | None) -> Resto
 
     stored_at = observed.wall - timedelta(seconds=archive.newest.age_seconds)
     archive_until = min(last_chunk.at, stored_at)
-    if not has_snapshot:
-        return Restorable(observed.wall, head.generation, None, None, last_chunk.number, archive_until)
     return Restorable(observed.wall, head.generation, snapshot_until, archive_until, last_chunk.number)
 
 

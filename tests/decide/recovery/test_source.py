@@ -83,10 +83,6 @@ def test_the_longer_log_of_a_member_that_differs_still_wins() -> None:
     assert order(data_report(B), data_report(C, differing=(MEMBERS[C],), position=longer)) == [C]
 
 
-def test_beside_an_agent_that_knows_no_such_preference_all_keep_its_order() -> None:
-    assert order(data_report(B, differing=None), data_report(C, differing=(MEMBERS[C],))) == [C, B]
-
-
 def test_a_report_names_a_member_that_has_changed_but_none_that_was_only_outvoted() -> None:
     proven = differing(compared(a_healthy_three()), B).memory.cluster.differing
     outvoted = differing(a_healthy_three(), A).memory.cluster.differing

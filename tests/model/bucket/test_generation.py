@@ -1,15 +1,14 @@
-"""The raft index of a restore is above every earlier one, and a claim says that its member restores at it."""
+"""The raft index of a restore is above every earlier one."""
 
-import json
 from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from agent.decide.formation.first_generation import record_of
-from agent.model.bucket.generation import REWRITTEN, Cause, Claim, GenerationRecord
+from agent.model.bucket.generation import REWRITTEN, Cause, GenerationRecord
 from agent.model.ids import GenerationNumber
-from tests.kit.examples.cluster import NOW, OLD_NONCE, A, D, next_record, ready_to_restore, record
+from tests.kit.examples.cluster import NOW, next_record, ready_to_restore
 
 HEAD = next_record()
 
@@ -41,13 +40,3 @@ def test_a_writer_whose_clock_is_behind_still_begins_above_the_last_generation(a
 def test_an_index_near_the_end_of_rafts_numbers_is_invalid() -> None:
     with pytest.raises(ValueError, match="least_index"):
         GenerationRecord.from_json(replace(HEAD, least_index=2**64 - 5).to_json())
-
-
-def test_the_claim_of_a_restore_has_the_suffix_that_the_last_release_waits_for() -> None:
-    written = ready_to_restore().seeing(claim=None).action.claim
-    assert json.loads(written.to_json()) == {"instance": D, "nonce": f"{OLD_NONCE}.raised"}
-    assert Claim.from_json(written.to_json()) == written
-
-
-def test_the_claim_of_an_empty_start_has_none() -> None:
-    assert json.loads(record(A).claim_of(A, OLD_NONCE).to_json()) == {"instance": A, "nonce": OLD_NONCE}

@@ -155,7 +155,7 @@ def has_issued(scene: Scene, name: str, trusted: tuple[int, ...], issuer: int) -
     [(1, "CA 2 is trusted, and CA 1 still issues", "bundle"), (2, "CA 2 issues, and CA 1 is still trusted", "issue")],
 )
 def test_a_rotation_is_shown_by_the_agent_that_is_furthest(scene: Scene, issuer: int, state: str, verb: str) -> None:
-    scene.quiet_round(A, tls=local_tls())  # it names no CA, as an agent of release 0.7.0
+    scene.quiet_round(A, tls=local_tls())  # it names no CA
     has_issued(scene, B, (1,), 1)
     assert scene.summary().problems == ()
 

@@ -4,12 +4,6 @@ from tools.mutants.mutant import MANY, WALKS, Mutant, always, never, replaces, r
 
 MUTANTS = (
     Mutant(
-        "claims-lack-the-raised-suffix",
-        "An agent of the last release restores at a lower raft index than ours.",
-        "tests/model/bucket/test_generation.py",
-        returns("RAISED", "''"),
-    ),
-    Mutant(
         "plain-text-unasked",
         "A first cluster forms without TLS, although nobody has set tls.mode.",
         "tests/simulation/test_formation.py::test_no_first_cluster_forms_until_the_tls_mode_is_set",
