@@ -14,7 +14,7 @@ from tests.kit.lab.recovery import PACE, UNDER_LOAD, document, keys, on_machine
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 SETTINGS = {**UNDER_LOAD, "tls": {"mode": "ca", "life": "60s", "kms_key_id": ""}}
-PATH = "/etcd-asg-lab"
+PATH = "/etcd-asg-agent/lab"
 
 
 def published_key(lab: Lab) -> str | None:

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 NAMED = ("--cluster", "lab")
 HTTPS = {"http": {"tls": True}}
-AUTHORITY = "/etcd-asg-lab/000001/authority"
+AUTHORITY = "/etcd-asg-agent/lab/000001/authority"
 DENIED = {"service": "ssm", "status": 400, "code": "AccessDeniedException"}
 
 

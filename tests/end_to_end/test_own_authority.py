@@ -92,8 +92,8 @@ def three(own_three: Lab) -> Lab:
 def test_three_agents_at_once_make_one_authority_and_form_with_it(three: Lab) -> None:
     made = [each for each in three.calls() if each["operation"] == "PutParameter"]
     assert [each["status"] for each in made].count(200) == 1
-    parameters = three.aws("ssm").get_parameters_by_path(Path="/etcd-asg-lab", Recursive=True)["Parameters"]
-    assert [each["Name"] for each in parameters] == ["/etcd-asg-lab/000001/authority"]
+    parameters = three.aws("ssm").get_parameters_by_path(Path="/etcd-asg-agent/lab", Recursive=True)["Parameters"]
+    assert [each["Name"] for each in parameters] == ["/etcd-asg-agent/lab/000001/authority"]
     assert parameters[0]["Type"] == "SecureString"
     assert len(json.dumps(parameters[0]["Value"])) < 4096, "a standard parameter"
     assert len({shown(each) for each in three.instances()}) == 3, "each has its own"

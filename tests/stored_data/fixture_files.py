@@ -23,7 +23,7 @@ from tests.kit.releases import Release
 FOLDER = Path(__file__).with_name("releases")
 SUFFIX = ".tar.gz"
 EXPECTED = "expected.json"
-PARAMETERS = "/etcd-asg-lab"
+PARAMETERS = "/etcd-asg-agent/lab"
 """The path of a lab's CAs in Parameter Store."""
 
 
