@@ -7,7 +7,7 @@ import json
 import os
 import sys
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from lab import refusals
@@ -102,13 +102,13 @@ class LabSpec:
     bucket: str = "etcd-lab"
     prefix: str = "etcd"
     etcd: str = "etcd"
-    images: Mapping[str, str] = field(default_factory=dict)
+    images: Mapping[str, str] = frozendict()
     """The etcd binary installed in each AMI, by AMI ID. Other images have the binary in the field `etcd`."""
     agent_command: tuple[str, ...] = AGENT_COMMAND
     """`{config}` and `{folder}` are replaced by the machine's paths."""
-    environment: Mapping[str, str] = field(default_factory=dict)
+    environment: Mapping[str, str] = frozendict()
     """Variables added to every machine's environment. They override the lab's own."""
-    settings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    settings: Mapping[str, Mapping[str, Any]] = frozendict()
     launch_hook_s: int = 0
     """Heartbeat timeout of a launching hook on every group; 0: no such hook."""
     terminate_hook_s: int = 0

@@ -8,6 +8,7 @@
 import hashlib
 from collections.abc import Mapping, Sequence
 from datetime import UTC
+from itertools import batched
 from typing import Any
 
 from agent.aws.ec2_instances import IDS_PER_CALL, tags_of
@@ -47,7 +48,7 @@ class Ebs:
 
     def known(self, volumes: Sequence[VolumeId]) -> tuple[ebs.EbsVolume, ...]:
         """Return those of the volumes that EC2 lists, whatever their tags. An unknown ID does not fail the call."""
-        chunks = (volumes[start : start + IDS_PER_CALL] for start in range(0, len(volumes), IDS_PER_CALL))
+        chunks = batched(volumes, IDS_PER_CALL, strict=False)
         return tuple(
             volume for ids in chunks for volume in described(self._aws, {"volume-id": ids}) if volume.id in ids
         )

@@ -13,6 +13,7 @@ An *outsider* is an instance that EC2 describes, but that does not belong to the
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
+from itertools import batched
 from typing import Any
 
 from agent.aws.errors import ApiCall, NoSuchInstances
@@ -57,10 +58,8 @@ class Instances:
 
         It uses a filter, so an unknown ID does not fail the call.
         """
-        wanted = sorted(ids)
         instances = dict[InstanceId, Instance]()
-        for start in range(0, len(wanted), IDS_PER_CALL):
-            chunk = wanted[start : start + IDS_PER_CALL]
+        for chunk in batched(sorted(ids), IDS_PER_CALL, strict=False):
             instances.update(self._filtered([{"Name": "instance-id", "Values": chunk}], belongs))
         return instances
 

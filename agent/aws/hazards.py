@@ -9,7 +9,7 @@ does not support a call, the setting counts as not set (`_items`).
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import islice
+from itertools import batched, islice
 from typing import Any
 
 from agent.aws.ec2_instances import weight_of
@@ -312,7 +312,7 @@ def _tags(aws: Aws, instances: Sequence[str]) -> Mapping[str, Tagged]:
     """Return each instance's tags, together with its ID."""
     request = ApiCall("ec2", "DescribeInstances")
     tags_by_instance = {}
-    for batch in _batches(instances):
+    for batch in batched(instances, IDS_PER_CALL, strict=False):
         which = [{"Name": "instance-id", "Values": batch}]
         for reservation in _items(aws, request, "Reservations", Filters=which):
             for instance in reservation.get("Instances", ()):
@@ -327,14 +327,10 @@ def _suppressed(aws: Aws, instances: Sequence[str]) -> frozenset[str]:
     request = ApiCall("ec2", "DescribeApplicationStatus")
     return frozenset(
         str(instance["InstanceId"])
-        for batch in _batches(instances)
+        for batch in batched(instances, IDS_PER_CALL, strict=False)
         for instance in _items(aws, request, "ApplicationStatuses.Instances", InstanceIds=batch)
         if instance.get("ApplicationStatus", {}).get("Status") == "suppressed"
     )
-
-
-def _batches(instances: Sequence[str]) -> Iterator[list[str]]:
-    return (list(instances[start : start + IDS_PER_CALL]) for start in range(0, len(instances), IDS_PER_CALL))
 
 
 # ---- failed reads ----------------------------------------------------------------------------------------------------

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from functools import lru_cache, partial
+from itertools import batched
 from typing import Any
 
 from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported, translate_key_error
@@ -273,10 +274,10 @@ class Objects:
 
     def delete_all(self, keys: Sequence[str]) -> None:
         """Delete the objects in this order, 1,000 in each request."""
-        for start in range(0, len(keys), 1000):
-            batch = [{"Key": self.root + key} for key in keys[start : start + 1000]]
-            request = self.request("DeleteObjects", keys[start])
-            answer = self.aws.call(request, Bucket=self.bucket, Delete={"Objects": batch, "Quiet": True})
+        for batch in batched(keys, 1000, strict=False):
+            objects = [{"Key": self.root + key} for key in batch]
+            request = self.request("DeleteObjects", batch[0])
+            answer = self.aws.call(request, Bucket=self.bucket, Delete={"Objects": objects, "Quiet": True})
             # S3 answers 200 even if it could not delete some keys, and lists those in `Errors`. Raise for the first.
             for error in answer.get("Errors", ()):
                 raise translate_key_error(error, request)

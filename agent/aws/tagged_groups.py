@@ -7,6 +7,7 @@ of its objects. A cluster whose groups have only the first can be listed (`witho
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import batched
 from typing import Any
 
 from agent.aws.ec2_instances import Instances, tags_of
@@ -93,10 +94,8 @@ def fleets(aws: Aws, clusters: Sequence[TaggedCluster], groups: Described) -> di
     """
     names = [name for cluster in clusters for name in cluster.groups]
     listed = dict[InstanceId, Instance]()
-    for start in range(0, len(names), GROUPS_PER_CALL):
-        listed |= Instances(aws).listed(
-            [{"Name": f"tag:{GROUP_TAG}", "Values": names[start : start + GROUPS_PER_CALL]}]
-        )
+    for batch in batched(names, GROUPS_PER_CALL, strict=False):
+        listed |= Instances(aws).listed([{"Name": f"tag:{GROUP_TAG}", "Values": batch}])
 
     return {
         cluster: Fleet(

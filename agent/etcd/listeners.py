@@ -10,6 +10,7 @@ import socket
 from collections.abc import Sequence
 from contextlib import ExitStack
 from datetime import timedelta
+from itertools import batched
 from time import perf_counter
 
 from agent.etcd.channels import host_and_port
@@ -28,8 +29,8 @@ def accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> list[ClientU
     """
     accepted = set[ClientUrl]()
     try:
-        for start in range(0, len(endpoints), SOCKETS):
-            accepted |= _accepting(endpoints[start : start + SOCKETS], within)
+        for batch in batched(endpoints, SOCKETS, strict=False):
+            accepted |= _accepting(batch, within)
     except OSError as error:
         raise Unavailable(UnknownReason.OURS, f"cannot open a socket: {error}") from error
     return [url for url in endpoints if url in accepted]

@@ -13,7 +13,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from types import MappingProxyType
 from typing import Any
 
 from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
@@ -48,8 +47,8 @@ class PartlyValid(SettingsError):
 
 def load(
     path: Path | None,
-    env: Mapping[str, str] = MappingProxyType({}),
-    flags: Mapping[str, str] = MappingProxyType({}),
+    env: Mapping[str, str] = frozendict(),
+    flags: Mapping[str, str] = frozendict(),
     named: NamedCluster | None = None,
 ) -> Settings:
     """Return the settings from all sources. Raise SettingsError with all problems.
@@ -69,7 +68,7 @@ def load(
 
     # 2. Build the settings even if there are problems, so that their conflicts are reported in the same run.
     sections: dict[str, Any] = {name: section(**loader.section(name)) for name, section in SECTIONS.items()}
-    origins, given = MappingProxyType(loader.origins()), MappingProxyType(loader.layers)
+    origins, given = frozendict(loader.origins()), frozendict(loader.layers)
     settings = Settings(**sections, origins=origins, given=given, doubts=loader.doubts(), named=named)
 
     if named is not None:

@@ -14,7 +14,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
-from types import MappingProxyType
 
 from agent.model.policy import DEFAULT_GRACE, DEFAULT_SNAPSHOT_INTERVAL
 from agent.model.quantities import read_duration
@@ -640,9 +639,9 @@ class Settings:
     auth: Auth = field(default_factory=Auth)
 
     # How the settings were loaded. These fields are not sections, and do not count when settings are compared.
-    origins: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}), compare=False, repr=False)
+    origins: Mapping[str, str] = field(default=frozendict(), compare=False, repr=False)
     """For each dotted key, the source of its value as messages name it, or "default" if no source gave one."""
-    given: Mapping[str, Layer] = field(default_factory=lambda: MappingProxyType({}), compare=False, repr=False)
+    given: Mapping[str, Layer] = field(default=frozendict(), compare=False, repr=False)
     """The dotted keys that some source has given, each with the kind of that source."""
     doubts: tuple[Doubt, ...] = field(default=(), compare=False, repr=False)
     """What is ignored, or was probably meant otherwise. `config`, `doctor` and the agent's log warn of each."""
@@ -689,28 +688,26 @@ class Settings:
         return tomllib.loads(f"value = {self.toml(key)}")["value"]
 
 
-SECTIONS: Mapping[str, type] = MappingProxyType(
-    {
-        "cluster": Cluster,
-        "discovery": Discovery,
-        "storage": Storage,
-        "etcd": Etcd,
-        "snapshots": Snapshots,
-        "volumes": Volumes,
-        "maintenance": Maintenance,
-        "timing": Timing,
-        "tls": Tls,
-        "http": Http,
-        "autoscaling": Autoscaling,
-        "dns": Dns,
-        "load_balancer": LoadBalancer,
-        "log": Log,
-        "auth": Auth,
-    }
+SECTIONS: Mapping[str, type] = frozendict(
+    cluster=Cluster,
+    discovery=Discovery,
+    storage=Storage,
+    etcd=Etcd,
+    snapshots=Snapshots,
+    volumes=Volumes,
+    maintenance=Maintenance,
+    timing=Timing,
+    tls=Tls,
+    http=Http,
+    autoscaling=Autoscaling,
+    dns=Dns,
+    load_balancer=LoadBalancer,
+    log=Log,
+    auth=Auth,
 )
 """The class of each section, by its name in the file, in the order of the example file."""
 
-DECLARED: Mapping[str, Declaration] = MappingProxyType(
+DECLARED: Mapping[str, Declaration] = frozendict(
     {declaration.key: declaration for declaration in declarations(SECTIONS)}
 )
 """The declaration of every setting, by its dotted key."""

@@ -13,7 +13,7 @@ So an agent that restarts, or takes another one's place, repeats no beginning, a
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.model.change import PROBLEM, Change, Turn
@@ -97,8 +97,8 @@ class ProblemHistory:
 
     started_at: datetime | None = None  # the time of its first summary
     ever_shown: frozenset[Kind] = frozenset()
-    degrading_since: Mapping[Kind, datetime] = field(default_factory=dict)  # those that no other line tells of
-    absent_since: Mapping[Kind, datetime] = field(default_factory=dict)  # the open problems that no agent shows
+    degrading_since: Mapping[Kind, datetime] = frozendict()  # those that no other line tells of
+    absent_since: Mapping[Kind, datetime] = frozendict()  # the open problems that no agent shows
 
     def after(self, summary: Summary, views: Iterable[AgentView], history: Sequence[Change]) -> ProblemHistory:
         """Return the state after this summary. `history` is merged, and has all else that the summary has shown."""

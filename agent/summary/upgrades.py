@@ -6,7 +6,7 @@ members that it has joined.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from agent.model.change import AGENT_VERSION, ETCD_VERSION, Change, Event
 from agent.summary.values import Summary
@@ -19,7 +19,7 @@ class Upgrades:
     """What the summaries have shown of the members' versions. The summariser adds `found` to the history."""
 
     found: tuple[Change, ...] = ()  # in the last summary
-    compared_with: Mapping[tuple[str, str], frozenset[str]] = field(default_factory=dict)
+    compared_with: Mapping[tuple[str, str], frozenset[str]] = frozendict()
     """By instance and aspect: its last known version. For a new member without one, those of the earlier members."""
 
     def after(self, summary: Summary) -> Upgrades:

@@ -18,7 +18,7 @@ a quorum has confirmed it. `observed.answers.of` has the answer of each member t
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum
 from typing import get_args
@@ -61,7 +61,7 @@ class RoundGauge:
     name: str  # without the prefix `etcd_asg_agent_`
     help: str
     value: Callable[[Observation, Memory], Value]
-    labels: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # at most one label, with all its values
+    labels: Mapping[str, tuple[str, ...]] = frozendict()  # at most one label, with all its values
     initial: Value = None  # before the first round
 
 
@@ -72,7 +72,7 @@ class SummaryGauge:
     name: str
     help: str
     value: Callable[[Summary], Value]
-    labels: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    labels: Mapping[str, tuple[str, ...]] = frozendict()
     """At most one label, with all its values. If none are listed, its series are those that `value` returns."""
     optional: bool = False  # it has no series until its first value, because most clusters never have one
 

@@ -44,7 +44,7 @@ class Machine:
     endpoint: str
     spec: LabSpec
     metadata: Metadata
-    user_settings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    user_settings: Mapping[str, Mapping[str, Any]] = frozendict()
     """The agent's settings from the instance's user data, by section."""
     etcd: str = "etcd"
     """The etcd binary of the image that the instance was launched from."""

@@ -14,7 +14,7 @@ import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 SWEEP_S = 0.1
 EARLY_BYTES = 1 << 16
@@ -27,7 +27,7 @@ SEGMENTS_RECEIVED = struct.Struct("140xI")
 class Routes:
     """Where connections go at one moment."""
 
-    chosen: Mapping[str, tuple[str, int] | None] = field(default_factory=dict)
+    chosen: Mapping[str, tuple[str, int] | None] = frozendict()
     """The addresses of the targets for new connections. None: its machine is off, and answers nothing."""
     cut_off: frozenset[str] = frozenset()
     """The targets whose connections are reset."""

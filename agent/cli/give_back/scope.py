@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from agent.model.bucket.snapshot import SnapshotName
 
@@ -13,7 +13,7 @@ UNLIMITED = sys.maxsize
 class Scope:
     """Of each generation, the revisions from 1 to a limit. `Scope()` covers the whole past."""
 
-    ends: Mapping[int, int] = field(default_factory=dict)  # a limit for single generations, as from `Past.ends`
+    ends: Mapping[int, int] = frozendict()  # a limit for single generations, as from `Past.ends`
     last_revision: int = UNLIMITED  # a limit for all generations
     last_generation: int = UNLIMITED
 

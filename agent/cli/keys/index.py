@@ -17,7 +17,7 @@ A replay of the log archive can be involved in two ways:
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import datetime
-from itertools import chain, islice, starmap
+from itertools import batched, chain, starmap
 from operator import itemgetter
 from typing import Any, NamedTuple
 
@@ -166,7 +166,7 @@ class KeyIndex:
     def _insert(self, records: Iterable[Record]) -> None:
         """Add the records to their table, with up to `BATCH_ROWS` in each statement."""
         values = chain.from_iterable(records)  # a statement takes the fields of all its rows as one flat list
-        while batch := tuple(islice(values, BATCH_ROWS * COLUMNS)):
+        for batch in batched(values, BATCH_ROWS * COLUMNS, strict=False):
             row_count = len(batch) // COLUMNS
             rows = ", ".join(row_count * [ROW])
             self._tables.execute(f"INSERT INTO records VALUES {rows}", batch)  # noqa: S608

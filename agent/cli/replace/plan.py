@@ -55,7 +55,7 @@ class State:
     members: Fitness | Unknown  # a quorum's member list, with each member's health. Unknown: no such list was read
     hold: Hold | Unknown | None = None  # of the cluster, or of one of its instances
     agent: AgentState = AgentState.RUNNING  # on `instance`
-    doing: Mapping[str, str] = field(default_factory=dict)  # by instance: the reason for its agent's last decision
+    doing: Mapping[str, str] = frozendict()  # by instance: the reason for its agent's last decision
     seen_by_another: Row | None = None  # `instance` in another agent's summary; read only to confirm its silence
 
     @property

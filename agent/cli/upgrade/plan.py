@@ -8,7 +8,7 @@ Early patches of 3.7 panic on the "v2 requests" that 3.5 has written to the raft
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import Enum, auto
 
 from agent.decide.upgrade import checks
@@ -33,7 +33,7 @@ class Running:
     head: GenerationRecord
     observed: Observation  # the snapshots, the newest manifest, and this instance's `v2_requests`
     policy: Policy
-    files: Mapping[str, FilesCheck] = field(default_factory=dict)  # by member name; read only if `depends_on_files`
+    files: Mapping[str, FilesCheck] = frozendict()  # by member name; read only if `depends_on_files`
     tls_problems: tuple[Problem, ...] | Unknown = ()  # failing handshakes; a restarted member could not reconnect
 
     @property

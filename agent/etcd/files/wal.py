@@ -38,7 +38,7 @@ import json
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import reduce
 from pathlib import Path
 
@@ -77,7 +77,7 @@ class Membership:
 
     voters: frozenset[MemberId] = frozenset()
     learners: frozenset[MemberId] = frozenset()
-    listed: Mapping[MemberId, MemberEntry] = field(default_factory=dict)  # etcd's member list
+    listed: Mapping[MemberId, MemberEntry] = frozendict()  # etcd's member list
     removed: frozenset[MemberId] = frozenset()  # etcd never accepts these IDs again
 
     @classmethod

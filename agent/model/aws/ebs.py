@@ -4,7 +4,7 @@ Tags can change and listings lag, so neither proves what a volume holds. The led
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
 
@@ -79,7 +79,7 @@ class EbsVolume:
     state: VolumeState
     size: VolumeSize
     created_at: datetime
-    tags: Mapping[str, str] = field(default_factory=dict)
+    tags: Mapping[str, str] = frozendict()
     attachments: tuple[Attachment, ...] = ()  # without those that have ended
     copy_of: str = ""  # the EBS snapshot or the volume that it was created from; "": it was created empty
     multi_attach: bool = False  # several instances can attach it at the same time

@@ -17,8 +17,8 @@ class Accounts:
     """One database's users and roles. They also exist while authentication is off, but then have no effect."""
 
     enabled: bool = False
-    users: Mapping[str, Account] = field(default_factory=dict)
-    roles: Mapping[str, frozenset[bytes]] = field(default_factory=dict)  # each with its encoded permissions
+    users: Mapping[str, Account] = frozendict()
+    roles: Mapping[str, frozenset[bytes]] = frozendict()  # each with its encoded permissions
 
     @property
     def root_needs_a_certificate(self) -> bool:

@@ -231,7 +231,7 @@ class Membership:
 class Answers:
     """The members' answers to Status in this round. A member that did not answer is Unknown, not dead."""
 
-    of: Mapping[MemberId, MemberStatus | Unknown] = field(default_factory=dict)  # empty: the members were not asked
+    of: Mapping[MemberId, MemberStatus | Unknown] = frozendict()  # empty: the members were not asked
 
     def answered(self, member: MemberId) -> bool:
         return isinstance(self.of.get(member), MemberStatus)

@@ -5,7 +5,7 @@ ways: as an argument (`--user`), or as an environment variable (`ETCDCTL_USER`).
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import pairwise
 
 PREFIX = "ETCDCTL_"
@@ -35,7 +35,7 @@ class EtcdctlLine:
     """The arguments that a user has typed, and the environment in which etcdctl will run."""
 
     words: tuple[str, ...]
-    environment: Mapping[str, str] = field(default_factory=dict)
+    environment: Mapping[str, str] = frozendict()
 
     @property
     def _before_operands(self) -> tuple[str, ...]:

@@ -54,9 +54,9 @@ class ClusterMemory:
     """Members removed in this generation: etcd acknowledged it, or the member list dropped them. IDs never return."""
 
     # Which members answer
-    seen_since: Mapping[MemberId, datetime] = field(default_factory=dict)
+    seen_since: Mapping[MemberId, datetime] = frozendict()
     """Since when each member has been in every member list that this agent read: a lower bound on its age."""
-    silent_since: Mapping[MemberId, datetime] = field(default_factory=dict)
+    silent_since: Mapping[MemberId, datetime] = frozendict()
     """Since when each member has not answered Status. The time is forgotten if a round reads the member list, but does
     not ask that member."""
     have_answered: frozenset[MemberId] = frozenset()  # the listed members that have answered this agent at least once
@@ -65,19 +65,19 @@ class ClusterMemory:
     loads new CAs waits until this has lasted for a while."""
 
     # Learners, and members with wrong data
-    learners: Mapping[MemberId, Progress] = field(default_factory=dict)  # their progress, to remove a stalled one
+    learners: Mapping[MemberId, Progress] = frozendict()  # their progress, to remove a stalled one
     lost_learner_slot: bool = False
     """Whether this instance's last member was removed while it was a learner, and it has no new member yet. The agent
     then waits before it joins again, so that another instance can become the learner."""
-    tracks: Tracks = field(default_factory=dict)  # the learners' failures, to promote only one that serves steadily
-    differing: Differences = field(default_factory=dict)  # the members whose data differs from the majority's
+    tracks: Tracks = frozendict()  # the learners' failures, to promote only one that serves steadily
+    differing: Differences = frozendict()  # the members whose data differs from the majority's
     agreement: Agreement = field(default_factory=Agreement)  # the voters that were seen to have the same data
 
     # The instances' ports
-    listening_at: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    listening_at: Mapping[InstanceId, datetime] = frozendict()
     """When each instance's client port last accepted a connection. It is tried only before the first generation, so
     that no first cluster forms beside a running etcd."""
-    agent_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    agent_since: Mapping[InstanceId, datetime] = frozendict()
     """Since when each instance's agent has accepted a connection whenever that was tried. An instance attaches a kept
     volume only at boot, so one whose agent has run for a while takes none any more."""
 

@@ -12,7 +12,7 @@ it (contributing/design.md, section 7.1).
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.model.etcd.cluster import DatabaseOrigin, Membership
@@ -30,9 +30,7 @@ class Agreement:
     """The last proof that all voters had the same revision. It needs no watching, and does not expire."""
 
     members: frozenset[MemberId] = frozenset()
-    origins: Mapping[MemberId, DatabaseOrigin] = field(
-        default_factory=dict
-    )  # of their databases at that time, where known
+    origins: Mapping[MemberId, DatabaseOrigin] = frozendict()  # of their databases at that time, where known
     made_at: datetime | None = None
 
     def is_due(self, voters: frozenset[MemberId], now: datetime) -> bool:

@@ -9,7 +9,7 @@ very new instance, so it counts only after five minutes (`UNKNOWN_FOR`) of listi
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from agent.model.aws.fleet import UNKNOWN_FOR, Fleet, FleetDescription, InstanceState
@@ -40,9 +40,9 @@ class Ec2Memory:
     groups_read_at: datetime | None = None  # when the desired capacity was last read
 
     # What has happened to the instances
-    ended_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    ended_since: Mapping[InstanceId, datetime] = frozendict()
     """Since when each instance has been terminated, or unknown to EC2, in every answer."""
-    began_to_terminate: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    began_to_terminate: Mapping[InstanceId, datetime] = frozendict()
     """When each instance was first seen terminating, for messages. An instance that was already terminating when it was
     first listed is left out, because its time is not known."""
     listed_at: tuple[datetime, ...] = ()

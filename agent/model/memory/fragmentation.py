@@ -1,7 +1,7 @@
 """What the leader's agent remembers of the fragmented databases, if there is a maintenance window."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
 
 from agent.model.etcd.cluster import MemberStatus
@@ -16,8 +16,8 @@ from agent.model.policy import Policy
 class FragmentationMemory:
     """The voters that are to be defragmented. It is empty without a window, and on a follower."""
 
-    fragmented_since: Mapping[MemberId, datetime] = field(default_factory=dict)
-    spaces: Mapping[MemberId, Space] = field(default_factory=dict)  # what their agents answered at the last read
+    fragmented_since: Mapping[MemberId, datetime] = frozendict()
+    spaces: Mapping[MemberId, Space] = frozendict()  # what their agents answered at the last read
 
     def after(self, observed: Observation, policy: Policy) -> FragmentationMemory:
         """Return the memory after this round. A member that does not answer stays as it was."""

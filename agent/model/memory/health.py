@@ -7,7 +7,7 @@ If it stays at 880 for `STALLED_AFTER`, it is stalled.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
@@ -70,8 +70,8 @@ class HealthMemory:
     quorum_at: datetime | None = None  # the last round with a quorum
     due_index: int = 0  # a member must have applied this index to count as working
     next_due: Commit | None = None  # it becomes `due_index` once it is `TIME_TO_APPLY` old
-    standstills: Mapping[MemberId, Standstill] = field(default_factory=dict)
-    syncs: Mapping[MemberId, Syncs] = field(default_factory=dict)
+    standstills: Mapping[MemberId, Standstill] = frozendict()
+    syncs: Mapping[MemberId, Syncs] = frozendict()
     """The members' sync times. Only the leader's agent keeps them, to move the leadership away from a slow disk."""
     unrecovered: frozenset[MemberId] = frozenset()
     """The members that were stalled, and have not been seen to work since. That includes those that are silent now."""

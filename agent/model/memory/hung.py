@@ -5,7 +5,7 @@ group terminate it only after it has been unhealthy for `autoscaling.hung_grace`
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
 
 from agent.model.aws.fleet import Fleet
@@ -20,7 +20,7 @@ from agent.model.observation import Observation
 class HungMemory:
     """Since when instances have been unhealthy. A quorum, a leader, a hold or a new generation resets the times."""
 
-    unhealthy_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    unhealthy_since: Mapping[InstanceId, datetime] = frozendict()
     """Since when every complete listing has shown the instance as unhealthy. A failed listing changes nothing."""
     aws_settings: AwsSettings | Unknown = NOT_ASKED
     """The groups' health checks and refreshes as last read, for the rounds that do not read them. They are enough for a

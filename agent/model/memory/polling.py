@@ -5,7 +5,7 @@ round that wants the fact does not wait for the interval. This is done after an 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
 
 from agent.model.bucket.generation import GenerationRecord
@@ -24,8 +24,8 @@ class PollingMemory:
     """The times of reads. A fact is named by its field in the Observation, and is due at once if it has no time."""
 
     as_of: datetime | None = None  # when the last round began
-    asked_at: Mapping[str, datetime] = field(default_factory=dict)  # the last read of each fact, successful or not
-    backoffs: Mapping[str, Backoff] = field(default_factory=dict)  # for throttled reads
+    asked_at: Mapping[str, datetime] = frozendict()  # the last read of each fact, successful or not
+    backoffs: Mapping[str, Backoff] = frozendict()  # for throttled reads
     prompted: frozenset[str] = frozenset()
     """The facts that something outside the loop has asked the next round to read. That round's `after` clears them."""
 

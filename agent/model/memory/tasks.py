@@ -5,7 +5,7 @@ keeps what the rules need for longer. A task has failed if it has a `trouble`.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
 
 from agent.model.copying import replace
@@ -32,7 +32,7 @@ class TaskMemory:
     """The last task that ended, if it proved its data unusable (`final`). It keeps the alert raised while the next try
     runs."""
     ended_at: datetime | None = None  # when the last task ended
-    defragmented: Mapping[MemberId, datetime] = field(default_factory=dict)
+    defragmented: Mapping[MemberId, datetime] = frozendict()
     """When this agent last tried to defragment each member, successfully or not. A compaction by this agent clears it,
     because that frees more pages, and so makes another try worthwhile."""
 

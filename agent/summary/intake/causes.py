@@ -9,7 +9,7 @@ The agent keeps trying, so its rounds alternate between starts, reads and waits,
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.decide.failures.crash_loop import ALERTS
@@ -95,7 +95,7 @@ class _Series:
 class Causes:
     """The causes that have not ended, by the check that found each."""
 
-    series: Mapping[object, _Series] = field(default_factory=dict)  # by the key that `_checks` gives the check
+    series: Mapping[object, _Series] = frozendict()  # by the key that `_checks` gives the check
 
     def after(self, round_: Round) -> Causes:
         """Return the causes after this round."""

@@ -9,7 +9,7 @@ reason. `causes.py` finds the faults that are known to need an operator.
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from agent.model.decision import actions
@@ -55,7 +55,7 @@ class _Series:
 class Failures:
     """The series of failures that have not ended, by the class of the action or task."""
 
-    series: Mapping[type, _Series] = field(default_factory=dict)
+    series: Mapping[type, _Series] = frozendict()
 
     def after(self, round_: Round) -> Failures:
         """Return the series after this round. A success ends the series of its step."""

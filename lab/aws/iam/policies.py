@@ -11,7 +11,7 @@ An unsupported element raises NotImplementedError, because a test that skips a c
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from lab.spec import ACCOUNT
@@ -29,7 +29,7 @@ class Request:
 
     action: str
     resource: str
-    context: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    context: Mapping[str, Sequence[str]] = frozendict()
 
 
 def statements_of(document: str | bytes) -> list[Statement]:

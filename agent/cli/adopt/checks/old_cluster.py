@@ -10,7 +10,7 @@ are used where the agents' credentials fail, so that the other checks can still 
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 from urllib.parse import urlsplit
@@ -47,7 +47,7 @@ class OldMember:
     """Why a linearizable read through it failed. One that succeeds proves that it has a leader and has caught up."""
     peer_failure: Unknown | None = None
     """Why its peer port did not answer to this instance's peer certificate."""
-    addresses: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    addresses: Mapping[str, frozenset[str]] = frozendict()
     """The addresses of each host in its peer URLs. A name that does not resolve has none."""
     command_line: Sequence[str] | Unknown = NOT_ASKED
     """The arguments of its etcd process."""

@@ -16,7 +16,7 @@ import ssl
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 
@@ -56,7 +56,7 @@ class Probed:
 
     connected: frozenset[MemberId] = frozenset()
     """The members whose raft requests have arrived."""
-    rejected: Mapping[str, str] = field(default_factory=dict)
+    rejected: Mapping[str, str] = frozendict()
     """Why TLS failed, by the address that the connection came from."""
     failure: Unknown | None = None
     """Why the probe could not listen, or could not add its learner."""

@@ -5,7 +5,7 @@ A handover has two sides, the fleet's members and the unmanaged ones. Its state 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum
 
@@ -86,8 +86,8 @@ class Facts:
     membership: Membership | Unknown  # as a quorum lists it; use `members` below to tell the two sides apart
     statuses: Mapping[MemberId, MemberStatus]  # of the members that answer
     urls: Mapping[MemberId, ClientUrl]  # where they answer
-    alerts: Mapping[str, Alert] = field(default_factory=dict)  # by instance; read only while `adopt` awaits the joins
-    tracks: Tracks = field(default_factory=dict)  # each learner's recent health; only the runner fills it, as it waits
+    alerts: Mapping[str, Alert] = frozendict()  # by instance; read only while `adopt` awaits the joins
+    tracks: Tracks = frozendict()  # each learner's recent health; only the runner fills it, as it waits
 
     @property
     def direction(self) -> Direction | None:

@@ -37,7 +37,7 @@ class RecoveryPlan:
 
     # What is written.
     generation: GenerationNumber  # the generation to create, or the one that the exclusions apply to
-    initial_members: Mapping[InstanceId, PeerUrl] = field(default_factory=dict)
+    initial_members: Mapping[InstanceId, PeerUrl] = frozendict()
     exclusions: tuple[Exclusion, ...] = ()
     bump_revision: int = 0  # what the restore adds to the source's revision
 

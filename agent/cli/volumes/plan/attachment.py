@@ -18,7 +18,7 @@ If a fact that the choice needs is unknown, it is read again. It never leads to 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import timedelta
 from enum import IntEnum, StrEnum
 
@@ -186,7 +186,7 @@ class Progress:
     taken_device: str | None = None  # the last device name that EC2 has refused as taken
     skipped_devices: frozenset[str] = frozenset()  # the names that `SkipDevice` has given up
 
-    waited: Mapping[Topic, timedelta] = field(default_factory=dict)  # how long each wait has lasted so far
+    waited: Mapping[Topic, timedelta] = frozendict()  # how long each wait has lasted so far
 
     def has_waited(self, topic: Topic, limit: timedelta) -> bool:
         return self.waited.get(topic, timedelta(0)) >= limit

@@ -1,7 +1,7 @@
 """The result of an attempt to prove a loss."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum, auto
 from typing import Any
@@ -52,7 +52,7 @@ class NotProven:
 
     blockers: tuple[Blocked, ...]
     former: frozenset[InstanceId] = frozenset()  # the instances that the proof drops, because they had left
-    timers: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    timers: Mapping[InstanceId, datetime] = frozendict()
     """When each blocking instance that EC2 does not know counts as terminated, by the monotonic clock."""
     ended: frozenset[InstanceId] = frozenset()  # the instances that EC2 does not know, and that count as terminated
 
