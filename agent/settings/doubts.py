@@ -3,10 +3,10 @@
 A cluster may already run with such a setting. So it keeps its meaning, and gets a warning instead of a refusal.
 """
 
-import difflib
 import re
 from collections.abc import Iterator, Mapping
 from datetime import timedelta
+lazy import difflib  # valid settings need no suggestion
 
 from agent.settings.declaration import CLUSTER_VARIABLE, ENVIRONMENT_PREFIX, Declaration
 from agent.settings.problems import Doubt

@@ -7,13 +7,13 @@ makes the load fail, whereas a *doubt* is only a warning. A cluster's *place* is
 bucket's owner.
 """
 
-import difflib
 import reprlib
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
+lazy import difflib  # valid settings need no suggestion
 
 from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
 from agent.settings import doubts, pasted, published

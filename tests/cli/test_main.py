@@ -316,10 +316,10 @@ def test_help_loads_no_command() -> None:
     assert sorted([*listed, "run", "new-volume"]) == sorted(name for name, _, _ in COMMANDS)
     assert not loaded & {module for _, _, module in COMMANDS}
     assert packages(loaded) <= FAST_PACKAGES
-    assert not loaded & SLOW_LIBRARIES
+    assert not loaded & {*SLOW_LIBRARIES, "agent.settings.schema", "logging"}
 
 
-@pytest.mark.parametrize("command", ["recover", "snapshot", "doctor", "hold"])
+@pytest.mark.parametrize("command", ["status", "recover", "snapshot", "doctor", "hold"])
 def test_the_help_of_a_command_loads_no_clients(command: str) -> None:
     loaded, _ = loaded_by(f"main(['{command}', '--help'])")
     assert not loaded & SLOW_LIBRARIES

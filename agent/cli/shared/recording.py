@@ -12,14 +12,13 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from datetime import datetime
 
-from agent.model.change import Change
-from agent.system.clock import SystemClock
-from agent.system.threads import on_a_thread
-
 # `main` imports this module for every command, and most commands change nothing.
 lazy from agent.cli.shared.whoami import caller
 lazy from agent.model.bucket.recorded_changes import COMMAND, Batch
+lazy from agent.model.change import Change
 lazy from agent.settings.schema import Settings
+lazy from agent.system.clock import SystemClock
+lazy from agent.system.threads import on_a_thread
 lazy from agent.wiring.clients import Wiring
 
 WITHIN_SECONDS = 2.0

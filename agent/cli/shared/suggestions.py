@@ -3,7 +3,7 @@
 import argparse
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, NoReturn
-lazy import difflib
+lazy import difflib  # a valid command line needs no suggestion
 
 from agent.cli.shared.passwords import without_passwords
 from agent.system.terminal import one_line
