@@ -45,7 +45,7 @@ LIBRARIES = {
     "prometheus_client": "prometheus_client",
     "tenacity": "tenacity",
     "urllib3": "urllib3",
-    "zstd": "compression.zstd",  # a Python that was built without libzstd lacks it
+    "compression.zstd": "compression.zstd",  # a Python that was built without libzstd lacks it
     "agent.daemon.run": "agent.daemon.run",  # needs further libraries, and parts of Python that a build may lack
 }
 """The agent's libraries by their names in a finding, each with the module to import as a test."""
