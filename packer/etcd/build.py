@@ -5,8 +5,8 @@ LINE/go.mod pins one release of each line, and LINE/go.sum verifies every module
 too, and toolchain.sum verifies it. So no Go must be installed, and the proxy need not be trusted.
 Each archive is built once: .cache/etcd-builds, or ETCD_BUILDS_DIR, keeps it until a pin changes.
 
-GOPROXY names your own proxy, as does the setting of an installed Go.
-Like deploy/, this runs with Python 3.9, on Linux and macOS.
+GOPROXY names your own proxy, and GOAUTH how to log in to it, as do the settings of an installed Go.
+It runs on Linux and macOS.
 """
 
 import argparse
@@ -22,16 +22,18 @@ import shutil
 import subprocess
 import sys
 import tarfile
-import urllib.request
 import zipfile
 from collections.abc import Mapping
-from http.client import HTTPException
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+# An older Python must be able to parse this file, but cannot parse the modules below.
+if sys.version_info < (3, 15):  # noqa: UP036 (find-python names a newer one, or says how to get it)
+    finder = Path(__file__).resolve().parents[1] / "package/find-python"
+    os.execl("/bin/sh", "sh", "-c", 'python=$("$0") && exec "$python" "$@"', finder, *sys.argv)  # noqa: S606
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from packer.etcd import contents
+from packer.etcd import contents, proxies
 
 PINS = Path(__file__).resolve().parent
 STORE = Path(os.environ.get("ETCD_BUILDS_DIR") or PINS.parents[1] / ".cache/etcd-builds")
@@ -46,9 +48,8 @@ LICENCES = "licenses.txt"
 FLAGS = ("-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-gcflags=all=-dwarf=false")
 """No path or commit of this machine gets in. Debug information would only slow the build: stack traces keep names."""
 
-GO_DOWNLOADS = "https://go.dev/dl/mod"
-"""Where Go's makers publish its releases as modules. The proxies get them from there."""
-PROXY_ADVICE = "If this machine has no direct way to the internet, set https_proxy, or set GOPROXY to your own proxy."
+SETTING_OF_GO = re.compile(r"GO(?!GC$)(_\w+|[A-Z0-9]+)")
+"""Not GOGC, which only changes the speed, and not GOOGLE_APPLICATION_CREDENTIALS, which a login may need."""
 
 
 class Failed(Exception):
@@ -77,10 +78,11 @@ def sbom_of(archive: Path) -> Path:
 
 def build(line: str, arch: str, work: Path) -> None:
     """Build the archive that `stored` names, and then its SBOM. Each appears complete or not at all."""
-    go = _toolchain(work)
+    sources = proxies.Proxies.of_this_machine()
+    go = _toolchain(work, sources)
 
     # A variable such as GOFLAGS or GOAMD64 would change the programs, and another Go's settings would not fit.
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith("GO") or name == "GOGC"}
+    inherited = {name: value for name, value in os.environ.items() if not SETTING_OF_GO.fullmatch(name)}
     environment = inherited | {
         "CGO_ENABLED": "0",
         "GOARCH": arch,
@@ -89,17 +91,17 @@ def build(line: str, arch: str, work: Path) -> None:
         "GOFLAGS": "-mod=readonly -modcacherw",
         "GOOS": "linux",
         "GOPATH": str(work / "modules"),
-        "GOPROXY": _own_proxies(),
         "GOTOOLCHAIN": "local",
         "GOWORK": "off",
+        **sources.for_go(),
     }
 
     def run_go(verb: str, *arguments: str) -> str:
         command = [str(go), verb, "-C", str(PINS / line), *arguments]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         if done.returncode != 0:
-            errors = re.sub(r"(?m)^go: downloading .*\n", "", done.stderr)
-            raise Failed(f"{errors}etcd was not built: see Go's message above. {PROXY_ADVICE}")
+            errors = re.sub(r"(?m)^go: downloading .*\n", "", sources.without_secrets(done.stderr))
+            raise Failed(f"{errors}etcd was not built: see Go's message above. {proxies.ADVICE}")
         return done.stdout
 
     _say(f"etcd {version_of(line)} for {arch}: building it from its Go modules, which takes a few minutes, once")
@@ -122,7 +124,7 @@ def build(line: str, arch: str, work: Path) -> None:
         _pack(files | {SBOM: sbom, LICENCES: licences}, stored(line, arch))
 
 
-def _toolchain(work: Path) -> Path:
+def _toolchain(work: Path, sources: proxies.Proxies) -> Path:
     """Return the pinned `go`. Download it into this folder, unless it is there."""
     host = f"{platform.system().lower()}-{ARCHES.get(platform.machine(), platform.machine())}"
     pinned = re.search(rf"^(\S+) (\S+\.{host}) (\S+)$", (PINS / "toolchain.sum").read_text(), re.MULTILINE)
@@ -136,7 +138,7 @@ def _toolchain(work: Path) -> Path:
     _say(f"downloading Go ({version.partition('-')[2]})")
     with TemporaryDirectory(dir=work) as new:
         file = Path(new, "go.zip")
-        _download(f"{_source_of_go()}/{module}/@v/{version}.zip", file)
+        sources.download(f"{module}/@v/{version}.zip", file)
         if module_checksum(file) != checksum:
             raise Failed(
                 f"The downloaded Go does not have the checksum {checksum}, so it was not run. "
@@ -164,28 +166,6 @@ def module_checksum(file: Path) -> str:
     except zipfile.BadZipFile:
         return ""
     return "h1:" + base64.b64encode(hashlib.sha256(listing.encode()).digest()).decode()
-
-
-def _own_proxies() -> str:
-    """Return this machine's GOPROXY. An installed Go also knows what `go env -w` has set. "" leaves Go's default."""
-    given = os.environ.get("GOPROXY", "")
-    if given or shutil.which("go") is None:
-        return given
-    return subprocess.run(["go", "env", "GOPROXY"], capture_output=True, text=True, check=False).stdout.strip()
-
-
-def _source_of_go() -> str:
-    """Return the first of this machine's proxies. Keywords such as `direct` do not apply: Go is in no repository."""
-    named = [each for each in re.split(r"[,|]", _own_proxies()) if "://" in each]
-    return named[0].rstrip("/") if named else GO_DOWNLOADS
-
-
-def _download(url: str, file: Path) -> None:
-    try:
-        with urllib.request.urlopen(url, timeout=60) as answer, file.open("wb") as written:  # noqa: S310
-            shutil.copyfileobj(answer, written)
-    except (OSError, ValueError, HTTPException) as error:
-        raise Failed(f"Go cannot be downloaded ({error}). {PROXY_ADVICE}") from None
 
 
 def _pack(files: Mapping[str, bytes], archive: Path) -> None:
@@ -237,7 +217,7 @@ def main() -> None:
 if __name__ == "__main__":
     try:
         main()
-    except (Failed, OSError) as error:
+    except (Failed, proxies.Failed, OSError) as error:
         sys.exit(str(error))
     except KeyboardInterrupt:
         sys.exit(130)

@@ -22,7 +22,7 @@ GO = """#!/bin/sh
 case $1 in
   build)
     echo ran >>{root}/go.log
-    [ -z "$FAILS" ] || {{ echo "$FAILS" >&2; exit 1; }}
+    [ -z "$FAILS" ] || {{ eval "echo \\"$FAILS\\"" >&2; exit 1; }}
     while [ "$1" != -o ]; do shift; done
     for name in server etcdctl etcdutl; do echo "$name $GOOS $GOARCH $GOTOOLCHAIN $GOFLAGS $GOAMD64" >"$2$name"; done ;;
   version) for file; do :; done; sed "s/PROGRAM/${{file##*/}}/" {root}/build-info.json ;;
@@ -57,7 +57,7 @@ class Checkout:
             archive.writestr(f"golang.org/toolchain@{TOOLCHAIN}/bin/go", go)
 
     def build(self, *options: str, **variables: str) -> subprocess.CompletedProcess[str]:
-        environment = {"PATH": os.defpath, "GOPROXY": f"file://{self.root}/proxy,direct", **variables}
+        environment = {"PATH": os.defpath, "GOPROXY": f"file://{self.root}/proxy,off", **variables}
         command = [sys.executable, "-S", self.pins / "build.py", PRODUCTION_LINE, "--into", self.into, *options]
         return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
@@ -148,7 +148,8 @@ def test_only_the_pinned_go_is_run(trouble, said: str, checkout: Checkout) -> No
 
 
 def test_the_proxy_of_an_installed_go_is_used(checkout: Checkout) -> None:
-    (installed := checkout.root / "go").write_text(f"#!/bin/sh\necho file://{checkout.root}/proxy,direct\n")
+    installed = checkout.root / "go"
+    installed.write_text(f"#!/bin/sh\n[ $2 != GOPROXY ] || echo file://{checkout.root}/proxy,off\n")
     installed.chmod(0o755)
     done = checkout.build(GOPROXY="", PATH=f"{checkout.root}:{os.defpath}")
     assert done.returncode == 0, done.stderr
@@ -159,6 +160,16 @@ def test_a_failed_build_shows_gos_message_and_leaves_no_archive(checkout: Checko
     assert done.returncode == 1
     assert "checksum mismatch\netcd was not built" in done.stderr
     assert list(checkout.root.rglob("*.tar.gz")) == []
+
+
+def test_go_gets_the_logins_and_its_message_shows_none(checkout: Checkout) -> None:
+    done = checkout.build(
+        GOPROXY=f"file://{checkout.root}/proxy|https://secret@127.0.0.1:1/go",
+        GOAUTH="helper",
+        GOOGLE_APPLICATION_CREDENTIALS="for-the-helper",
+        FAILS="$GOAUTH $GOOGLE_APPLICATION_CREDENTIALS $GOPROXY",
+    )
+    assert f"helper for-the-helper file://{checkout.root}/proxy|https://127.0.0.1:1/…\n" in done.stderr
 
 
 def test_one_go_is_pinned_for_every_machine_and_compiles_every_line() -> None:

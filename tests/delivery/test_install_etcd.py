@@ -105,6 +105,13 @@ def test_a_release_that_cannot_be_had_is_not_exchanged_for_the_installed_one(mac
     assert "cannot be downloaded" in machine.refuses("--version", FORMER, "--sha256", "0" * 64)
 
 
+def test_a_mirrors_login_is_not_printed(machine: Machine) -> None:
+    machine.releases.url = f"http://me:secret@127.0.0.1:{'9' * 6}"  # no such port exists
+    said = machine.refuses("--version", FORMER, "--sha256", "0" * 64)
+    assert "cannot be downloaded from http://127.0.0.1" in said
+    assert "secret" not in said
+
+
 @pytest.mark.parametrize("is_published", [False, True])
 def test_a_modified_release_is_refused(is_published: bool, machine: Machine) -> None:
     checksum = machine.releases.publish("3.6.99")
