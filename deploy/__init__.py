@@ -1,4 +1,4 @@
 """The commands `deploy/image` and `deploy/trial`: a thin layer over Packer, Terraform and the AWS CLI.
 
-They use only the standard library of Python 3.9, so that they start on any machine and can say what it lacks.
+They use only the standard library of Python, so that they start in a fresh clone, and can say what the machine lacks.
 """

@@ -10,9 +10,20 @@ from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from deploy import disk, package
+from deploy import disk, image_variables, package
 from deploy.account import Room, account_id, read_room
-from deploy.programs import ROOT, Aws, Failed, doubts_about_aws, missing, output, run, say, with_credentials
+from deploy.programs import (
+    ROOT,
+    URL_WITH_A_SECRET,
+    Aws,
+    Failed,
+    doubts_about_aws,
+    missing,
+    output,
+    run,
+    say,
+    with_credentials,
+)
 
 INSTANCE_TYPE = "t3.small"
 """The Free plan allows it."""
@@ -58,7 +69,7 @@ def check(
     say("Checking tools, disk space, credentials, quota and instance type.")
     for doubt in doubts_about_aws(aws.region):
         say(f"Warning: {doubt}")
-    problems = list(missing("aws", "packer", *tools))
+    problems = [*missing("aws", "packer", *tools), *image_variables.unchecked_sources()]
     problems += disk.shortages([*package.space(ready_package, etcd_line), plugin_space(), *space])
 
     @contextmanager
@@ -77,12 +88,13 @@ def check(
             room = replace(read_room(aws, instance_type), further_vcpus=further_vcpus)
             problems += room.obstacles()
             also(room)
-    problems += package.obstacles(ready_package, debian, room.architecture if room and room.zones else None)
+    problems += package.obstacles(ready_package, room.architecture if room and room.zones else None)
     if problems or room is None:
         unchecked = [] if room else ["The quota and the instance type could not be checked yet."]
         raise Failed(
             "\n".join(["Nothing was built. Fix these first:", *(f"- {each}" for each in problems), *unchecked])
         )
+    say(f"The image gets Debian {debian}.")
     return Checked(account, room, [str(ssh_from)], debian)
 
 
@@ -110,10 +122,21 @@ def build(checked: Checked, packages: Path, subnet: str, variables: Sequence[str
             *variables,
         ]
         run("packer", "init", "packer/plugins.pkr.hcl")
-        options = (f"-only=*.{room.architecture}", *(f"-var={each}" for each in given))
+        options = [f"-only=*.{room.architecture}"]
+        for assignment in given:
+            name, _, value = assignment.partition("=")
+            if URL_WITH_A_SECRET.search(value):  # the command is printed, and every user of this machine can list it
+                environment[f"PKR_VAR_{name}"] = value
+            else:
+                options.append(f"-var={assignment}")
         run("packer", "build", *options, "packer", environment=environment)
     newest = json.loads((ROOT / "dist/images.json").read_text())["builds"][-1]
     return str(newest["artifact_id"].partition(":")[2])
+
+
+def path(text: str) -> Path:
+    """Return an option's path. The shell leaves the ~ of --into=~/infra as it is, and that would be a new folder."""
+    return Path(os.path.expanduser(text))  # noqa: PTH111 (pathlib raises for an unknown user)
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -122,4 +145,4 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--instance-type", metavar="TYPE", help=f"it also decides the image's processor (default: {INSTANCE_TYPE})"
     )
-    parser.add_argument("--package", type=Path, metavar="FILE", help=package.OPTION)
+    parser.add_argument("--package", type=path, metavar="FILE", help=package.OPTION)

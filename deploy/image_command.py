@@ -14,7 +14,7 @@ from deploy import build_subnet, image, image_base, image_debian, image_etcd, im
 from deploy.account import Room
 from deploy.image_etcd import Etcd
 from deploy.image_options import IMAGE_FILE, OPTIONS_FILE, Options
-from deploy.programs import Aws, Failed, say
+from deploy.programs import Aws, Failed, say, without_secrets
 
 BUILD_TAG = "etcd-asg-agent:build"
 """On every build instance: packer/etcd.pkr.hcl."""
@@ -25,7 +25,7 @@ PRIVATE = "use no public address; this machine needs a route to --subnet, and --
 
 
 def assignment(text: str) -> tuple[str, str]:
-    if not (found := re.fullmatch(r"(\w+)=(.*)", text, re.DOTALL)):
+    if not (found := re.fullmatch(r"([\w-]+)=(.*)", text, re.DOTALL)):
         raise argparse.ArgumentTypeError("write NAME=VALUE, such as session_manager=true")
     return found[1], found[2]
 
@@ -33,13 +33,24 @@ def assignment(text: str) -> tuple[str, str]:
 def parsed_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="deploy/image", description=__doc__)
     image.add_options(parser)
-    parser.add_argument("--into", type=Path, required=True, metavar="DIR", help=f"where to write {IMAGE_FILE}")
+    parser.add_argument("--into", type=image.path, required=True, metavar="DIR", help=f"where to write {IMAGE_FILE}")
     parser.add_argument("--subnet", help="a subnet for the build (default: in the default VPC)")
     parser.add_argument("--private", action=argparse.BooleanOptionalAction, help=PRIVATE)
     parser.add_argument(
         "--var", action="append", default=[], type=assignment, metavar="NAME=VALUE", help="for packer/etcd.pkr.hcl"
     )
-    return parser.parse_args()
+    given, unknown = parser.parse_known_args()
+    if unknown:  # argparse would print a mirror's login
+        words = without_secrets(" ".join(unknown))
+        parser.error(f"unrecognized arguments: {words}. A value with spaces needs quotes: --var etcd='--etcd X.Y'")
+    if dict(given.var).get("region", given.region) != given.region:
+        parser.error(f"--var region contradicts the region {given.region}: leave it out")
+    return given
+
+
+def may_have_a_cluster(folder: Path) -> bool:
+    """A cluster whose images were built by Packer itself has no record here, but the files of some deployment tool."""
+    return any(folder.glob("[!.]*"))
 
 
 def options_of(given: argparse.Namespace) -> Options:
@@ -53,10 +64,8 @@ def options_of(given: argparse.Namespace) -> Options:
     if options.private and not options.subnet:
         raise Failed("Nothing was built. --private needs a subnet that this machine can reach: pass it as --subnet.")
 
-    # A cluster whose images were built by Packer itself has no record here, but the files of some deployment tool.
     former = image_options.recorded_in(given.into)
-    may_have_a_cluster = any(given.into.glob("[!.]*"))
-    options = image_etcd.with_its_line(options, former, may_have_a_cluster=may_have_a_cluster)
+    options = image_etcd.with_its_line(options, former, may_have_a_cluster=may_have_a_cluster(given.into))
     if former:
         say(f"The options, with those of {given.into / OPTIONS_FILE}: {options}")
     return options
@@ -64,7 +73,14 @@ def options_of(given: argparse.Namespace) -> Options:
 
 def debian_for(given: argparse.Namespace, options: Options) -> str:
     has_earlier_image = bool(image_options.recorded_in(given.into) or image_options.image_in(given.into))
-    debian = image_debian.chosen(options.variables, given.package, has_earlier_image=has_earlier_image)
+    has_ready_package = bool(given.package or options.variables.get("packages"))
+    is_named = image_debian.VARIABLE in options.variables
+
+    # The package of 0.8.0 chose the Debian, so this very command may have built that cluster on either.
+    if has_ready_package and may_have_a_cluster(given.into) and not (is_named or has_earlier_image):
+        raise Failed(image_debian.UNKNOWN)
+
+    debian = image_debian.chosen(options.variables, has_earlier_image=has_earlier_image)
     is_asked_for = image_debian.VARIABLE in dict(given.var)
     if has_earlier_image and debian == image_debian.EARLIER and not is_asked_for:
         say(image_debian.STAYS)
@@ -90,11 +106,12 @@ def check_account(aws: Aws, options: Options, room: Room) -> None:
 
 
 def checked_for(aws: Aws, options: Options, debian: str, ready_package: Path | None) -> image.Checked:
-    from_its_vpc = options.private and not options.ssh_from
+    ssh_from = options.ssh_from or options.variables.get("ssh_from")  # that variable overrides what is checked here
+    from_its_vpc = options.private and not ssh_from
     checked = image.check(
         aws,
         options.instance_type or image.INSTANCE_TYPE,
-        NOT_KNOWN_YET if from_its_vpc else options.ssh_from,
+        NOT_KNOWN_YET if from_its_vpc else ssh_from,
         debian,
         Etcd.of(options).line_to_build,
         also=partial(check_account, aws, options),
@@ -141,7 +158,7 @@ def main() -> None:
             "Warning: this checkout has uncommitted changes. The image gets them, but a module fetched by git does not."
         )
     given.into.mkdir(parents=True, exist_ok=True)
-    packages = package.get(given.package, checked.debian, checked.room.architecture, etcd.line_to_build)
+    packages = package.get(given.package, checked.room.architecture, etcd.line_to_build)
     former = image_options.image_in(given.into)
     variables = [
         f"private_subnet={str(options.private).lower()}",

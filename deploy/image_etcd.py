@@ -4,15 +4,24 @@ An image never gets another line than the folder's last one, unless the user nam
 """
 
 import re
+import shlex
 from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
 
 from deploy.image_options import Options
-from deploy.programs import ROOT, Failed
+from deploy.programs import ROOT, Failed, without_secrets
 
 VARIABLE = "etcd"
 EARLIER_LINE = "3.6"
 """The line of a folder whose record names no version. Up to 0.7.0, the default was 3.6.17, and was not recorded."""
 
+OPTIONS = ("--etcd", "--sha256", "--etcd-mirror", "--etcd-from")
+"""The last one is only in the records of 0.7.0."""
+VERSION = re.compile(r"v?\d+\.\d+(\.\d+)?", re.ASCII)
+
+NOT_UNDERSTOOD = """\
+Nothing was built. The variable etcd {why}.
+Write --var etcd='--etcd X.Y', or for an official release --var etcd='--etcd X.Y.Z --sha256 SUM [--etcd-mirror URL]'."""
 LINE_UNKNOWN = """\
 Nothing was built. This folder may have a cluster, but its line of etcd is unknown. Another line would upgrade that \
 cluster, or could not join it.
@@ -51,9 +60,30 @@ class Etcd:
     def of(cls, options: Options) -> Etcd:
         return cls(options.variables.get(VARIABLE) or "")
 
+    @property
+    def values(self) -> dict[str, str]:
+        """Each option with its value. Raises Failed for any other word, which only the build instance would refuse."""
+        try:
+            words = shlex.split(self.arguments)
+        except ValueError:
+            raise Failed(NOT_UNDERSTOOD.format(why="has a quote that is not closed")) from None
+        if words and VERSION.fullmatch(words[0]) and not any(re.match(r"--etcd(=|$)", word) for word in words):
+            words.insert(0, "--etcd")
+
+        values = {}
+        while words:
+            name, has_value, value = words.pop(0).partition("=")
+            if name not in OPTIONS:
+                raise Failed(NOT_UNDERSTOOD.format(why=f"has `{without_secrets(name)}`, which is none of its options"))
+            if not has_value and words:
+                value = words.pop(0)
+            if not value or value.startswith("--"):
+                raise Failed(NOT_UNDERSTOOD.format(why=f"has no value for {name}"))
+            values[name] = value.lower() if name == "--sha256" else value
+        return values
+
     def option(self, name: str) -> str:
-        values: list[str] = re.findall(rf"""--{name}\s+['"]?([^\s'"]+)""", self.arguments)
-        return values[-1] if values else ""
+        return self.values.get(f"--{name}", "")
 
     @property
     def named(self) -> str:
@@ -83,19 +113,22 @@ def with_its_line(options: Options, former: Options | None, *, may_have_a_cluste
     etcd = Etcd.of(options)
     if etcd.option("etcd-from"):
         raise Failed(NO_ETCD_FROM)
-    if etcd.named:
-        return options
+    values = etcd.values
+    if "--etcd" not in values:
+        is_new = former is None and not may_have_a_cluster
+        line = default_line() if is_new else _former_line(former)
+        if line is None:
+            raise Failed(LINE_UNKNOWN.format(default=default_line()))
+        values = {"--etcd": line} | values
 
-    is_new = former is None and not may_have_a_cluster
-    line = default_line() if is_new else _former_line(former)
-    if line is None:
-        raise Failed(LINE_UNKNOWN.format(default=default_line()))
-    return replace(options, variables={**options.variables, VARIABLE: f"--etcd {line} {etcd.arguments}".strip()})
+    # A shell on the build instance reads these words, and would end the command at the & of a mirror's URL.
+    arguments = shlex.join(word for pair in values.items() for word in pair)
+    return replace(options, variables={**options.variables, VARIABLE: arguments})
 
 
 def check(etcd: Etcd, former: Options | None) -> str:
     """Return a warning about the image's etcd, or "". Raise Failed if it cannot be installed, or is too new."""
-    if not re.fullmatch(r"\d+\.\d+(\.\d+)?", etcd.named):
+    if not VERSION.fullmatch(etcd.named):
         raise Failed(f"Nothing was built. Write --etcd as X.Y or X.Y.Z, such as --var etcd='--etcd {default_line()}'.")
 
     # A cluster that runs such a line needs new images too. Its last image shows that it does.
@@ -117,6 +150,14 @@ def check(etcd: Etcd, former: Options | None) -> str:
 def _require_a_source(etcd: Etcd, builds: dict[str, str]) -> None:
     """Raise Failed for what the build instance would refuse only after minutes. A named release is never exchanged."""
     checksum = etcd.option("sha256")
+    if not re.fullmatch(r"|published|[0-9a-f]{64}", checksum):
+        raise Failed(NOT_UNDERSTOOD.format(why="has a --sha256 that is neither 64 hexadecimal digits nor `published`"))
+    if not re.fullmatch(r"|(https?|file)://\S+", etcd.option("etcd-mirror")):
+        raise Failed(NOT_UNDERSTOOD.format(why="has an --etcd-mirror that is no URL, such as https://mirror.example"))
+    for releases, bug in re.findall(r'^  (\S+)\) die "etcd \$version (.*): refused', _installer(), re.MULTILINE):
+        if fnmatchcase(etcd.named, releases):
+            raise Failed(f"Nothing was built. etcd {etcd.named} {bug}. Pass --var etcd='--etcd {etcd.line}'.")
+
     names_a_line = etcd.named == etcd.line
     if etcd.line not in builds and (names_a_line or not checksum):
         raise Failed(NEEDS_A_RELEASE.format(why=f"This project builds no etcd {etcd.line}"))
@@ -137,15 +178,21 @@ def _former_line(former: Options | None) -> str | None:
     if former is None or former.variables.get(VARIABLE, "") is None:  # a value with a secret is not kept
         return None
     etcd = Etcd.of(former)
-    if etcd.named:
-        return etcd.line
+    try:
+        if etcd.named:
+            return etcd.line
+    except Failed:  # earlier releases recorded any words, and naming the line must get past them
+        return None
     return None if etcd.option("etcd-from") == "package" else EARLIER_LINE
+
+
+def _installer() -> str:
+    return (ROOT / "packer/install-etcd").read_text(encoding="utf-8")
 
 
 def _of_installer(name: str) -> str:
     """Return the value of a constant of install-etcd."""
-    script = (ROOT / "packer/install-etcd").read_text()
-    (value,) = re.findall(rf"^{name}='?([0-9. ]+)'?$", script, re.MULTILINE)
+    (value,) = re.findall(rf"^{name}='?([0-9. ]+)'?$", _installer(), re.MULTILINE)
     return str(value)
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-from deploy.image_options import FALSE
 from deploy.programs import Aws, Failed
 
 ADVICE = "pass a key of your own as --var kms_key_id=ARN, as in docs/tasks/image.md#share-it-with-another-account"
@@ -13,7 +12,7 @@ def require_shareable(aws: Aws, variables: Mapping[str, str | None]) -> None:
     if not (variables.get("share_with") or "").strip("[] "):
         return
     key = variables.get("kms_key_id")
-    if variables.get("encrypted") in FALSE:
+    if variables.get("encrypted") == "false":
         if not aws("ec2", "get-ebs-encryption-by-default", query="EbsEncryptionByDefault"):
             return
         raise Failed(f"this account encrypts every volume, so to share the image, set encrypted=true and {ADVICE}")

@@ -4,27 +4,22 @@ import json
 import re
 import shlex
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from deploy import image_debian
-from deploy.programs import Failed
+from deploy import image_debian, image_variables
+from deploy.programs import URL_WITH_A_SECRET, Failed, without_secrets
+from deploy.user_files import Damaged, record_in, text_of
 
 IMAGE_FILE = "image.auto.tfvars"
 OPTIONS_FILE = "image-options.json"
-URL_WITH_A_SECRET = re.compile(r"://[^\s/]*@|://\S*\?")
-"""A password, or the query of a signed URL."""
 OF_ONE_BUILD = ("packages", "commit", "region", "ssh_from")
-OVERRIDDEN_BY = {
-    "subnet": "subnet_id",
-    "private": "private_subnet",
-    "instance_type": "instance_type",
-    "kms_key_id": "encrypted",
-}
-"""For an option, the variable that would override it. To give the option is to forget that variable."""
-FALSE = ("false", "0")
+VARIABLE_OF_FLAG = frozendict(
+    subnet="subnet_id", private="private_subnet", instance_type="instance_type", ssh_from="ssh_from"
+)
+"""The variable of Packer that each flag sets."""
+COMMENT = re.compile(r"(?:#|//)[^\n]*|/\*.*?\*/", re.DOTALL)
 
 NONE_RECORDED = """\
 Nothing was built. {folder} has an image, but no image-options.json with the options of that image's build.
@@ -43,12 +38,12 @@ class Options:
     private: bool = False
     ssh_from: str = ""
     instance_type: str = ""
-    variables: Mapping[str, str | None] = field(default_factory=dict)
+    variables: dict[str, str | None] = field(default_factory=dict)
 
     @property
     def assignments(self) -> list[str]:
         variables = dict(self.variables)
-        if variables.get("encrypted") in FALSE:
+        if variables.get("encrypted") == "false":
             variables.pop("kms_key_id", None)  # Packer refuses a key for an unencrypted volume
         return [f"{name}={value}" for name, value in variables.items() if value is not None]
 
@@ -56,7 +51,7 @@ class Options:
         flags = {"subnet": self.subnet, "ssh-from": self.ssh_from, "instance-type": self.instance_type}
         words = [f"--{name}={value}" for name, value in flags.items() if value]
         words += ["--private"] * self.private
-        words += [f"--var={assignment}" for assignment in self.assignments]
+        words += [f"--var={without_secrets(assignment)}" for assignment in self.assignments]
         return shlex.join(words)
 
 
@@ -65,30 +60,38 @@ def recorded_in(folder: Path) -> Options | None:
     file = folder / OPTIONS_FILE
     if not file.exists():
         return None
-    with suppress(ValueError, TypeError):
-        options = Options(**json.loads(file.read_text()))
-        if _has_valid_types(options):
-            return options
-    raise Failed(f"Nothing was built. {file} is damaged: restore it, or delete it and pass the options again.")
-
-
-def _has_valid_types(options: Options) -> bool:
-    if any(type(value) is not type(getattr(Options(), name)) for name, value in asdict(options).items()):
-        return False
-    return all(value is None or isinstance(value, str) for value in options.variables.values())
+    try:
+        options = Options(**record_in(file, Options))
+        for name, value in options.variables.items():
+            if not isinstance(value, str | None):
+                raise Damaged(f'"{name}" must be text in quotes')
+    except Damaged as cause:
+        raise Failed(
+            f"Nothing was built. {file} is damaged ({cause}). "
+            "Correct it, restore it, or delete it and pass the options again."
+        ) from None
+    return options
 
 
 def chosen(folder: Path, flags: Mapping[str, Any], variables: Mapping[str, str]) -> Options:
     """Return the folder's options, overridden by the flags that are not None. Raise Failed to ask for unknown ones."""
-    if variables.get("kms_key_id") and variables.get("encrypted") in FALSE:
+    if variables.get("kms_key_id") and variables.get("encrypted") == "false":
         raise Failed("Nothing was built. An unencrypted image has no KMS key: leave out encrypted or kms_key_id.")
-    recorded = recorded_in(folder)
+    image_variables.require_valid(variables)
+    recorded, has_image = recorded_in(folder), bool(image_in(folder))
     # Without its record, the image would be built with the defaults, and lose its login or its version of etcd.
-    if recorded is None and image_in(folder) and "session_manager" not in variables:
+    if recorded is None and has_image and "session_manager" not in variables:
         raise Failed(NONE_RECORDED.format(folder=folder))
     recorded = recorded or Options()
     given = {name: value for name, value in flags.items() if value is not None}
-    forgotten = {OVERRIDDEN_BY.get(name) for name, value in {**variables, **given}.items() if value != ""}
+    for flag, variable in VARIABLE_OF_FLAG.items():
+        if flag in given and variable in variables:
+            spelled = flag.replace("_", "-")
+            raise Failed(f"Nothing was built. --{spelled} and --var {variable} set the same: pass only one of them.")
+
+    forgotten = {VARIABLE_OF_FLAG.get(flag) for flag in given}
+    if variables.get("kms_key_id"):
+        forgotten.add("encrypted")  # a remembered "false" would override the new key
     former_debian = recorded.variables.get(image_debian.VARIABLE, image_debian.EARLIER)
     if variables.get(image_debian.VARIABLE, former_debian) != former_debian:
         forgotten.add("base_image_version")  # it names an image of the former Debian
@@ -99,14 +102,36 @@ def chosen(folder: Path, flags: Mapping[str, Any], variables: Mapping[str, str])
             raise Failed(
                 f"Nothing was built. Pass --var {name}=… again: its URL may hold a secret, so it was not kept."
             )
-    return options
+    try:
+        image_variables.require_valid(options.variables)
+    except Failed as error:
+        raise Failed(f"{error} It comes from {folder / OPTIONS_FILE}: correct it there.") from None
+    return _with_variables_as_flags(options)
+
+
+def _with_variables_as_flags(options: Options) -> Options:
+    """Return the same options with flags in place of their variables, because the checks read only the flags."""
+    variables = dict(options.variables)
+    return replace(
+        options,
+        subnet=variables.pop("subnet_id", options.subnet) or "",
+        private=variables.pop("private_subnet", str(options.private).lower()) == "true",
+        instance_type=variables.pop("instance_type", options.instance_type) or "",
+        variables=variables,
+    )
 
 
 def image_in(folder: Path) -> str:
-    """Return the ID of the folder's image, or an empty string."""
+    """Return the ID of the folder's image, or "" if it has none."""
     file = folder / IMAGE_FILE
-    found = re.search(r'^\s*image_id\s*=\s*"(.*)"', file.read_text(), re.MULTILINE) if file.exists() else None
-    return found[1] if found else ""
+    settings = COMMENT.sub("", text_of(file)) if file.exists() else ""
+    if found := re.search(r'^\s*image_id\s*=\s*"([^"\n]*)"', settings, re.MULTILINE):
+        return found[1]
+
+    # To take this for a folder without an image would give its cluster the defaults.
+    if settings.strip():
+        raise Failed(f'Nothing was built. {file} has no line image_id = "ami-…". Correct it, and save it as UTF-8.')
+    return ""
 
 
 def record(folder: Path, image_id: str, options: Options, debian: str) -> None:

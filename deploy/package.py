@@ -6,14 +6,13 @@ import shutil
 import sys
 import tarfile
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 from tempfile import gettempdir
 
 from deploy.disk import Need
 from deploy.programs import ROOT, Failed, missing, output, run
 
-OPTION = "a ready .deb of this checkout's version, for Debian 13 or 12 (default: build one)"
+OPTION = "a ready .deb of this checkout's version (default: build one)"
 UNREADABLE = (ValueError, KeyError, EOFError, tarfile.TarError)
 """What reading a file raises that is no complete .deb."""
 AR_MAGIC = b"!<arch>\n"
@@ -24,26 +23,19 @@ ETCD_BUILD_MB = 1200
 
 def space(ready: Path | None, etcd_line: str | None) -> list[Need]:
     """Return the disk space that `get` needs."""
-    needs = [Need(ROOT / "dist", 75)]
+    needs = [Need(ROOT / "dist", 100)]
     if not ready:
-        needs += [Need(ROOT / ".cache/package", 250), Need(Path(gettempdir()), 250)]
+        needs += [Need(ROOT / ".cache/package", 450), Need(Path(gettempdir()), 450)]
     if etcd_line:
         needs += [Need(ROOT / ".cache/etcd-builds", 25), Need(Path(gettempdir()), ETCD_BUILD_MB)]
     return needs
 
 
-def debian_of(ready: Path) -> str:
-    """Return the version of Debian that a package is for, or "". `obstacles` says what is wrong with such a file."""
-    with suppress(OSError, *UNREADABLE):
-        return _control_fields(ready)["Version"].partition("~debian")[2]
-    return ""
-
-
-def obstacles(ready: Path | None, debian: str, architecture: str | None) -> Iterator[str]:
+def obstacles(ready: Path | None, architecture: str | None) -> Iterator[str]:
     """Yield each reason why `get` would fail, or return a package that does not fit. None: any architecture."""
     try:
         if ready:
-            _require_fit(ready, debian, architecture)
+            _require_fit(ready, architecture)
         else:
             yield from missing("awk", "find", "gzip")
             output(ROOT / "packer/package/find-python")
@@ -51,33 +43,28 @@ def obstacles(ready: Path | None, debian: str, architecture: str | None) -> Iter
         yield str(error)
 
 
-def get(ready: Path | None, debian: str, architecture: str, etcd_line: str | None) -> Path:
+def get(ready: Path | None, architecture: str, etcd_line: str | None) -> Path:
     """Return a folder with only this package, and etcd if a line is given. Packer would upload all of dist/packages."""
     folder = ROOT / "dist" / f"image-{architecture}.package"
     content = ready.read_bytes() if ready else None  # it may be in that folder
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     if content is None:
-        run("packer/package/build", "--target", f"debian{debian}", "--arch", architecture, "--into", folder)
+        run("packer/package/build", "--target", "deb", "--arch", architecture, "--into", folder)
     else:
-        (folder / f"etcd-asg-agent_{_version(debian)}_{architecture}.deb").write_bytes(content)
+        (folder / f"etcd-asg-agent_{_version()}_{architecture}.deb").write_bytes(content)
     if etcd_line:
         run(sys.executable, "packer/etcd/build.py", etcd_line, "--arch", architecture, "--into", folder)
     return folder
 
 
-def pattern(debian: str) -> str:
-    """Return the glob for the packages that this checkout builds for that Debian."""
-    return f"etcd-asg-agent_{_version(debian)}_*.deb"
+def _version() -> str:
+    """Return the version of the package that this checkout builds."""
+    (agent,) = re.findall(r'^__version__ = "(.*)"$', (ROOT / "agent/__init__.py").read_text("utf-8"), re.MULTILINE)
+    return f"{agent.replace('.dev', '~dev')}-1"
 
 
-def _version(debian: str) -> str:
-    """Return the version of the package that this checkout builds for that Debian."""
-    (agent,) = re.findall(r'^__version__ = "(.*)"$', (ROOT / "agent/__init__.py").read_text(), re.MULTILINE)
-    return f"{agent.replace('.dev', '~dev')}-1~debian{debian}"
-
-
-def _require_fit(file: Path, debian: str, architecture: str | None) -> None:
+def _require_fit(file: Path, architecture: str | None) -> None:
     """Raise Failed for any other package. The image's units and the Terraform module come from this checkout."""
     advice = "pass the right one as --package, or leave that out to build it"
     try:
@@ -87,7 +74,7 @@ def _require_fit(file: Path, debian: str, architecture: str | None) -> None:
     except UNREADABLE:
         raise Failed(f"{file} is not a complete .deb of etcd-asg-agent: {advice}") from None
     found = [fields.get(name, "?") for name in ("Package", "Version", "Architecture")]
-    needed = ["etcd-asg-agent", _version(debian), architecture or found[-1]]
+    needed = ["etcd-asg-agent", _version(), architecture or found[-1]]
     if found != needed:
         raise Failed(f"{file} has {' '.join(found)}, but this image needs {' '.join(needed)}: {advice}")
 

@@ -27,6 +27,9 @@ SOURCES = {
     "tofu": "https://opentofu.org/docs/intro/install/",
 }
 
+URL_WITH_A_SECRET = re.compile(r"(?<=://)\S*[@?]\S*")
+"""What follows the scheme of a URL with a login, or with the query of a signed URL."""
+
 
 class Failed(Exception):
     """The command cannot go on. The message says why, and what to do."""
@@ -34,6 +37,10 @@ class Failed(Exception):
 
 def say(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
+
+
+def without_secrets(text: str) -> str:
+    return URL_WITH_A_SECRET.sub("…", text)
 
 
 def confirm(plan: str, *, yes: bool) -> None:

@@ -17,6 +17,7 @@ from deploy.account import Room, read_room
 from deploy.programs import Aws, Failed, confirm, output, say
 from deploy.trial_down import down, region_name
 from deploy.trial_state import KEYS, STATE, TERRAFORM, VARIABLES, Trial, provider_space, terraform
+from deploy.user_files import text_of
 
 MEMBERS_TLS = "/var/lib/etcd/tls/current"
 CERTIFICATES = {"cacert": "clients-ca.crt", "cert": "agent.crt", "key": "agent.key"}
@@ -48,7 +49,7 @@ def size_for(room: Room, wanted: int | None) -> int:
 
 def build_image(given: argparse.Namespace) -> None:
     old = Trial.load() if VARIABLES.exists() else None
-    if not old and STATE.exists() and '"aws_vpc"' in STATE.read_text():  # a new name would overwrite its marker
+    if not old and STATE.exists() and '"aws_vpc"' in text_of(STATE):  # a new name would overwrite its marker
         raise Failed(f"{VARIABLES} is missing. Remove that trial with `deploy/trial down`, and then delete {STATE}.")
     instance_type = given.instance_type or (old.instance_type if old else image.INSTANCE_TYPE)
     if old and (old.region, old.instance_type) != (given.region, instance_type):
@@ -60,7 +61,7 @@ def build_image(given: argparse.Namespace) -> None:
         Aws(given.region),
         instance_type,
         ssh_from,
-        image_debian.chosen({}, given.package, has_earlier_image=False),  # a trial has nothing to keep
+        image_debian.chosen({}, has_earlier_image=False),  # a trial has nothing to keep
         etcd_line,
         tools=(TERRAFORM, "ssh", "ssh-keygen"),
         also=Room.require_fit_for_members,
@@ -71,7 +72,7 @@ def build_image(given: argparse.Namespace) -> None:
         for line in trial_search.search([given.region]):
             say(f"Not of this checkout: {line}")
         say(f"After this build, `deploy/trial up` offers {described(size_for(checked.room, None), instance_type)}.")
-    packages = package.get(given.package, checked.debian, checked.room.architecture, etcd_line)
+    packages = package.get(given.package, checked.room.architecture, etcd_line)
     KEYS.mkdir(mode=0o700, exist_ok=True)
     if not (KEYS / "ssh").exists():
         output("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "trial", "-f", KEYS / "ssh")

@@ -11,6 +11,7 @@ from deploy import disk
 from deploy.account import RUNNING, account_id
 from deploy.image_etcd import EARLIER_LINE
 from deploy.programs import ROOT, Aws, Failed, output, run, with_credentials
+from deploy.user_files import Damaged, record_in
 
 FOLDER = ROOT / "terraform-example/trial"
 VARIABLES = FOLDER / "terraform.tfvars.json"
@@ -45,9 +46,11 @@ class Trial:
                 "or find that of a lost checkout with `deploy/trial down`."
             )
         try:
-            trial = cls(**json.loads(VARIABLES.read_text()))
-        except ValueError, TypeError:
-            raise Failed(f"{VARIABLES} is damaged. Delete it, and run: deploy/trial down") from None
+            trial = cls(**record_in(VARIABLES, cls))
+        except Damaged as cause:
+            raise Failed(
+                f"{VARIABLES} is damaged ({cause}). Correct it, or delete it and run: deploy/trial down"
+            ) from None
         if (account := account_id(trial.aws)) != trial.account:
             raise Failed(
                 f"The trial is in account {trial.account}, but you are logged in to {account}: set AWS_PROFILE."
@@ -98,6 +101,11 @@ def provider_space(name: str) -> list[disk.Need]:
 def terraform(trial: Trial, verb: str, *options: str) -> Any:
     """Apply or destroy without a question, and return the outputs."""
     command = (TERRAFORM, f"-chdir={FOLDER}")
+
+    # Terraform must get the values that were checked: not an edited file, and not those of a *.auto.tfvars.
+    trial.saved()
+    options = (f"-var-file={VARIABLES.name}", *options)
+
     with with_credentials() as environment:
         for name in [each for each in environment if each.startswith(("TF_WORKSPACE", "TF_CLI_ARGS"))]:
             del environment[name]  # they could lead to another configuration's state

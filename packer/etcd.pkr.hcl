@@ -1,8 +1,8 @@
 # The image: a Debian 13 or 12 with etcd and the agent in it, for amd64 and arm64.
 #
-#   make packages PACKAGES='--target debian13'
+#   make packages PACKAGES='--target deb'
 #   packer init packer
-#   packer build -var region=eu-west-1 -var etcd='--etcd 3.7' -var 'ssh_from=["203.0.113.7/32"]' packer
+#   packer build -var region=eu-west-1 -var debian_version=13 -var etcd='--etcd 3.7' -var 'ssh_from=["203.0.113.7/32"]' packer
 #
 # The image contains no secret and no cluster name. An instance gets both from its role and its user data.
 
@@ -42,9 +42,15 @@ variable "tags" {
 }
 
 variable "debian_version" {
-  description = "13 or 12. Empty: the one that `packages` has packages for. If it has both: the one with this checkout's agent, then 13, or 12 with a base_image_version."
+  description = "Required: 13 or 12."
   type        = string
   default     = ""
+
+  # The agent's package fits every Debian, and a default would move a running cluster to another with its next image.
+  validation {
+    condition     = var.debian_version != ""
+    error_message = "Name the Debian with -var debian_version=13 or 12: the one in the description of your cluster's image, or 13 for a new cluster."
+  }
 
   validation {
     condition     = contains(["", "12", "13"], var.debian_version)
@@ -53,7 +59,7 @@ variable "debian_version" {
 }
 
 variable "base_image_version" {
-  description = "Debian's base image, by the end of its name, such as 20250520-2118. Also set debian_version. *: the newest."
+  description = "Debian's base image, by the end of its name, such as 20250520-2118. It must be of debian_version. *: the newest."
   type        = string
   default     = "*"
 }
@@ -117,8 +123,8 @@ variable "packages" {
   default     = "dist/packages"
 
   validation {
-    condition     = length(fileset(abspath(var.packages), "*debian1[23]_*.deb")) > 0
-    error_message = "There is no package for Debian 13 or 12 in that folder: make packages PACKAGES='--target debian13'."
+    condition     = length(fileset(abspath(var.packages), "etcd-asg-agent_*-[0-9]_*.deb")) > 0
+    error_message = "There is no package of the agent in that folder: make packages PACKAGES='--target deb'."
   }
 }
 
@@ -132,6 +138,12 @@ variable "etcd" {
     condition     = regex_replace(var.etcd, "(?s).*--etcd +['\"]?v?[0-9]+\\.[0-9]+.*", "named") == "named"
     error_message = "Name etcd's line with -var etcd='--etcd X.Y': the one that `etcd-asg-agent members` shows, or 3.7 for a new cluster."
   }
+
+  # The build instance would refuse any other word only after minutes.
+  validation {
+    condition     = regex_replace(" ${var.etcd} ", "\\s+--(etcd|sha256|etcd-mirror)\\s+[^-\\s]\\S*|\\s+$", "") == ""
+    error_message = "The variable etcd takes only --etcd, --sha256 and --etcd-mirror, each followed by a space and its value."
+  }
 }
 
 variable "session_manager" {
@@ -140,27 +152,11 @@ variable "session_manager" {
   default     = false
 }
 
-# The Debian to build on. Without debian_version the packages decide, and a base_image_version prefers Debian 12, as
-# docs/tasks/image.md says. deploy/image_debian.py has the same rule, because it chooses before it builds the package.
 locals {
-  # abspath: fileset resolves paths relative to this template, everything else relative to Packer's working directory
-  packages_for = { for each in ["12", "13"] : each => fileset(abspath(var.packages), "*debian${each}_*.deb") }
+  # abspath: fileset resolves paths relative to this template, everything else relative to Packer's working directory.
+  # The pattern leaves out the packages of earlier releases, whose names end in a distribution.
+  packages = [for each in sort(fileset(abspath(var.packages), "etcd-asg-agent_*-[0-9]_*.deb")) : "${var.packages}/${each}"]
 
-  preferred = var.base_image_version == "*" ? ["13", "12"] : ["12", "13"]
-  packaged  = [for each in local.preferred : each if length(local.packages_for[each]) > 0]
-
-  # The folder keeps the packages of earlier releases. One of them must not win over the package that was just built.
-  checkouts_agent = replace(regex_replace(try(file("../agent/__init__.py"), ""), "(?s).*__version__ = \"([^\"]*)\".*", "$1"), ".dev", "~dev")
-  current         = [for each in local.packaged : each if length(fileset(abspath(var.packages), "*_${local.checkouts_agent}-*debian${each}_*.deb")) > 0]
-
-  release = var.debian_version == "" ? concat(local.current, local.packaged)[0] : var.debian_version
-
-  # A validation cannot compare two variables. So Packer gets the advice as a file's name, and refuses that at once.
-  no_package = "(no package: make packages PACKAGES='--target debian${local.release}')"
-  packages   = [for each in coalescelist(sort(local.packages_for[local.release]), [local.no_package]) : "${var.packages}/${each}"]
-}
-
-locals {
   has_own_base = var.base_image_id != ""
   ssh_username = local.has_own_base ? var.ssh_username : "admin"
 
@@ -189,7 +185,7 @@ locals {
   etcd_version = concat([for each in local.built_etcds : each if regex_replace(each, "\\.[0-9]+$", "") == local.etcd_named], [local.etcd_named])[0]
   etcd_from    = replace(var.etcd, "--sha256", "") == var.etcd ? "build" : "release"
 
-  # As for a missing package, Packer gets the advice as a file's name.
+  # A validation cannot compare two variables. So Packer gets the advice as a file's name, and refuses that at once.
   no_etcd     = contains(local.built_etcds, local.etcd_version) ? "(no etcd: make packages ETCD_LINE=${local.etcd_line})" : "(etcd ${local.etcd_version} is not built: name only its line, or add --sha256 SUM)"
   etcd_builds = coalescelist(sort(fileset(abspath(var.packages), "etcd_${local.etcd_version}_*.tar.gz")), [local.no_etcd])
   etcd_files  = [for each in local.etcd_builds : "${var.packages}/${each}" if local.etcd_from == "build"]
@@ -198,7 +194,7 @@ locals {
 # The image's description, which the Terraform module and other accounts read. It takes only versions out of the
 # variables, because a mirror's URL may hold a secret. EC2 allows 255 characters, and the base needs up to 40.
 locals {
-  agent_version = regex_replace(basename(local.packages[0]), "^etcd-asg-agent_|(-[0-9]+)?[~.]debian[0-9]+_.*$", "")
+  agent_version = regex_replace(basename(local.packages[0]), "^etcd-asg-agent_|-[0-9]_.*$", "")
 
   contents = join(" ", [
     "session_manager=${var.session_manager}",
@@ -210,7 +206,7 @@ locals {
     "commit=${var.commit}",
   ])
   base        = local.has_own_base ? var.base_image_id : "{{ .SourceAMIName }}" # a name may have 128 characters
-  description = "${substr("etcd and etcd-asg-agent on Debian ${local.release}: ${local.contents}", 0, 205)} base=${local.base}"
+  description = "${substr("etcd and etcd-asg-agent on Debian ${var.debian_version}: ${local.contents}", 0, 205)} base=${local.base}"
 }
 
 source "amazon-ebs" "debian" {
@@ -266,14 +262,14 @@ build {
   source "amazon-ebs.debian" {
     name          = "amd64"
     instance_type = var.instance_type == "" ? "t3.small" : var.instance_type
-    ami_name      = "etcd-asg-agent-debian${local.release}-amd64-${local.at}"
+    ami_name      = "etcd-asg-agent-debian${var.debian_version}-amd64-${local.at}"
     tags          = merge({ Name = "etcd-asg-agent", base = "{{ .SourceAMIName }}", architecture = "amd64" }, var.tags)
 
     source_ami_filter {
       owners      = local.has_own_base ? [] : [local.debian]
       most_recent = true
       filters = {
-        name                = local.has_own_base ? "*" : "debian-${local.release}-amd64-${var.base_image_version}"
+        name                = local.has_own_base ? "*" : "debian-${var.debian_version}-amd64-${var.base_image_version}"
         architecture        = "x86_64"
         root-device-type    = "ebs"
         virtualization-type = "hvm"
@@ -284,14 +280,14 @@ build {
   source "amazon-ebs.debian" {
     name          = "arm64"
     instance_type = var.instance_type == "" ? "t4g.small" : var.instance_type
-    ami_name      = "etcd-asg-agent-debian${local.release}-arm64-${local.at}"
+    ami_name      = "etcd-asg-agent-debian${var.debian_version}-arm64-${local.at}"
     tags          = merge({ Name = "etcd-asg-agent", base = "{{ .SourceAMIName }}", architecture = "arm64" }, var.tags)
 
     source_ami_filter {
       owners      = local.has_own_base ? [] : [local.debian]
       most_recent = true
       filters = {
-        name                = local.has_own_base ? "*" : "debian-${local.release}-arm64-${var.base_image_version}"
+        name                = local.has_own_base ? "*" : "debian-${var.debian_version}-arm64-${var.base_image_version}"
         architecture        = "arm64"
         root-device-type    = "ebs"
         virtualization-type = "hvm"
@@ -301,7 +297,7 @@ build {
 
   provisioner "shell" {
     script          = "${path.root}/image/check-base"
-    execute_command = "${local.by_the_shell} ${local.release}"
+    execute_command = "${local.by_the_shell} ${var.debian_version}"
   }
 
   # cloud-init exits with 2 if it has finished with warnings.
@@ -333,7 +329,7 @@ build {
 
   # Records the image's contents. Two images with equal manifests are identical.
   provisioner "shell" {
-    inline          = ["sudo python3 -IS ${local.uploaded}/manifest.py > ${local.uploaded}.manifest", "sudo rm -rf ${local.uploaded}"]
+    inline          = ["sudo /opt/etcd-asg-agent/python/bin/python3 -IS ${local.uploaded}/manifest.py > ${local.uploaded}.manifest", "sudo rm -rf ${local.uploaded}"]
     execute_command = local.by_the_shell
   }
 

@@ -1,4 +1,4 @@
-"""A .deb without files, for tests in which nothing installs it, and the Debian that packages lead to."""
+"""A .deb without files, for tests in which nothing installs it."""
 
 import io
 import tarfile
@@ -6,24 +6,7 @@ from pathlib import Path
 
 from agent import __version__
 
-VERSION = f"{__version__.replace('.dev', '~dev')}-1~debian13"
-
-DEBIAN_CHOICES = [
-    ("13", {}, "13"),
-    ("12", {}, "12"),
-    ("12 13", {}, "13"),
-    ("12 13", {"debian_version": "12"}, "12"),
-    ("12 13", {"base_image_version": "20250520-2118"}, "12"),
-    ("12 13", {"base_image_version": "20261123-2671", "debian_version": "13"}, "13"),
-    ("13", {"base_image_version": "20261123-2671"}, "13"),
-]
-"""The versions that have a package, the variables, and the version that both Packer and `deploy/image` choose."""
-
-BESIDE_A_LEFTOVER = (
-    "etcd-asg-agent_0.7.0-1~debian13_amd64.deb",
-    f"etcd-asg-agent_{VERSION.replace('debian13', 'debian12')}_amd64.deb",
-)
-"""An earlier release's package for Debian 13, and this checkout's for Debian 12."""
+VERSION = f"{__version__.replace('.dev', '~dev')}-1"
 
 
 def empty_deb(file: Path, name: str = "etcd-asg-agent", version: str = VERSION, architecture: str = "amd64") -> Path:

@@ -8,7 +8,7 @@ import pytest
 from deploy.image_command import BUILD_TAG
 from lab.aws.foundation import IMAGE
 from lab.client import Lab
-from tests.delivery.debs import VERSION, empty_deb
+from tests.delivery.debs import empty_deb
 from tests.delivery.user import MARKS, User
 from tests.kit.etcd.versions import PRODUCTION_LINE, pinned
 from tests.kit.manual.pages import Block, Blocks, runs
@@ -116,14 +116,11 @@ def test_a_build_on_a_companys_base_image(blocks: Blocks, user: User) -> None:
 @runs("image.md#move-to-debian-13")
 def test_a_folder_stays_on_debian_12_until_it_is_moved(blocks: Blocks, user: User) -> None:
     (moves,) = blocks
-    builds = "deploy/image eu-west-1 --into ~/infra/etcd --package "
-    for_12 = empty_deb(user.home / "12.deb", version=VERSION.replace("debian13", "debian12"))
-    for_13 = empty_deb(user.home / "13.deb")
+    builds = f"deploy/image eu-west-1 --into ~/infra/etcd --package {empty_deb(user.home / 'ready.deb')}"
 
-    user.types(f"{builds} {for_12} --var base_image_version=20260101-1")
+    user.types(f"{builds} --var base_image_version=20260101-1")
+    assert "pass --var debian_version=13" in user.types(builds)
     assert image_of(user, "etcd")["Name"].startswith("etcd-asg-agent-debian12-amd64-")
-    assert "pass --var debian_version=13" in user.types(f"{builds} {for_13}", code=1)
 
     user.types(with_a_package(user, moves))
     assert image_of(user, "etcd")["Description"].endswith(" base=debian-13-amd64-20260101-1")
-    assert "but this image needs" in user.types(f"{builds} {for_12}", code=1)

@@ -91,7 +91,8 @@ def test_a_trial_whose_build_was_cut_off_is_removed_but_only_in_its_own_account(
     assert "is damaged" in user.types("deploy/trial down --yes", code=1)
     variables.unlink()
     assert "Remove that trial" in user.types("deploy/trial image eu-west-1", code=1)
-    variables.write_text(json.dumps(trial))
+    variables.write_text(json.dumps(trial), encoding="utf-8-sig")
+    variables.with_name("other.auto.tfvars").write_text('size = "not for this trial"\n')
     user.types("deploy/trial down --yes")
     assert in_ec2(user.lab) == before
     (reservation,) = ec2.describe_instances(InstanceIds=left[:1])["Reservations"]

@@ -1,7 +1,9 @@
 """The checks and choices of deploy/, with values and with scripts in place of the tools."""
 
+import ast
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -104,13 +106,77 @@ def test_all_that_is_missing_is_named_at_once(changed: dict[str, object], expect
     environment = machine_with(tmp_path, aws=aws, packer="echo Packer v1.6.6", curl="echo '<html>'")
     for name in ("deploy", "packer"):  # this checkout may have a real trial
         shutil.copytree(ROOT / name, tmp_path / "checkout" / name)
+    environment |= {"PYTHON": "python2", "PKR_VAR_kms_key_id": "a", "PKR_VAR_of_another_project": "a"}
+    (tmp_path / "checkout/packer/mine.auto.pkrvars.hcl").touch()
     done = subprocess.run(
         [sys.executable, "-S", "deploy/trial", "image", "eu-west-1", "--instance-type=m6i.large"],
-        cwd=tmp_path / "checkout", env=environment | {"PYTHON": "python2"}, capture_output=True, text=True, check=False,
+        cwd=tmp_path / "checkout", env=environment, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode == 1
-    for text in (*expected, "not packer 1.9", "terraform is not on PATH", "ssh is not", "Python 3.11", "--ssh-from"):
+    for text in (*expected, "not packer 1.9", "terraform is not on PATH", "ssh is not", "Python 3.15", "--ssh-from"):
         assert text in done.stderr
+    assert re.findall(r"([\w.]+) would reach Packer", done.stderr) == ["PKR_VAR_kms_key_id", "mine.auto.pkrvars.hcl"]
+
+
+AS_AN_OLD_PYTHON = """
+import runpy, sys
+sys.version_info, sys.argv = (3, 11, 2), sys.argv[1:]
+runpy.run_path(sys.argv[0], run_name="__main__")
+"""
+
+
+@pytest.mark.parametrize("launcher", ["deploy/image", "deploy/trial", "packer/etcd/build.py"])
+def test_an_older_python_hands_over_to_a_newer_one_or_says_how_to_get_it(launcher: str, tmp_path: Path) -> None:
+    ast.parse((ROOT / launcher).read_text(), feature_version=(3, 9))
+    environment = machine_with(tmp_path, python3="exit 1")
+
+    def launched() -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, "-S", "-c", AS_AN_OLD_PYTHON, launcher, "--help"]
+        return subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
+
+    done = launched()
+    assert done.returncode == 1
+    assert "uv python install 3.15" in done.stderr
+
+    (tmp_path / "python3.15").symlink_to(sys.executable)
+    assert launched().stdout.startswith("usage: ")
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        ("--var region=us-east-1", "contradicts the region eu-west-1"),
+        ("--var etcd=--etcd 3.7 --etcd-mirror https://me:secret@mirror.example", "needs quotes"),
+        ("--into=~/infra", "/infra/image-options.json is damaged"),
+    ],
+)
+def test_the_command_line_is_read_as_it_is_meant_or_refused(words: str, said: str, tmp_path: Path) -> None:
+    (tmp_path / "infra").mkdir()
+    (tmp_path / "infra/image-options.json").touch()
+    command = [sys.executable, "-S", ROOT / "deploy/image", "eu-west-1", "--into", "new", *words.split()]
+    done = subprocess.run(
+        command, cwd=tmp_path, env=machine_with(tmp_path), capture_output=True, text=True, check=False
+    )
+    assert said in done.stderr
+    assert "secret" not in done.stderr
+
+
+BUILDS_FROM_A_MIRROR = """
+from pathlib import Path
+from deploy import account, image
+room = account.Room("eu-west-1", "t3.small", [], None, 0)
+image.build(image.Checked("", room, [], "13"), Path(), "", ["etcd=--etcd-mirror https://me:secret@mirror.example"])
+"""
+
+
+def test_a_mirrors_login_reaches_packer_but_not_its_command_line(tmp_path: Path) -> None:
+    environment = machine_with(tmp_path, aws="exit 1", packer='[ $1 = init ] || { echo "$PKR_VAR_etcd"; exit 1; }')
+    (script := tmp_path / "build.py").write_text(BUILDS_FROM_A_MIRROR)
+    environment |= {"PYTHONPATH": str(ROOT)}
+    done = subprocess.run([sys.executable, script], env=environment, capture_output=True, text=True, check=False)
+    (command,) = re.findall(r"^\+ packer build .*", done.stderr, re.MULTILINE)
+    assert done.stdout == "--etcd-mirror https://me:secret@mirror.example\n"
+    assert "secret" not in command
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,6 @@ from deploy import image_base, image_debian, image_options
 from deploy.image_command import debian_for
 from deploy.image_options import OPTIONS_FILE, Options
 from deploy.programs import Failed
-from tests.delivery.debs import BESIDE_A_LEFTOVER, DEBIAN_CHOICES, VERSION, empty_deb
 
 PINNED = {"base_image_version": "20250520-2118"}
 BASE = {
@@ -22,53 +21,46 @@ BASE = {
 }
 
 
-@pytest.mark.parametrize(("packaged", "variables", "expected"), DEBIAN_CHOICES)
-def test_a_folder_of_packages_decides_as_in_packer(
-    packaged: str, variables: dict[str, str], expected: str, tmp_path: Path
-) -> None:
-    for version in packaged.split():
-        (tmp_path / f"etcd-asg-agent_1.0~debian{version}_amd64.deb").touch()
-    assert image_debian.chosen(variables | {"packages": str(tmp_path)}, None, has_earlier_image=False) == expected
-
-
-def test_an_earlier_releases_package_does_not_decide(tmp_path: Path) -> None:
-    for name in BESIDE_A_LEFTOVER:
-        (tmp_path / name).touch()
-    assert image_debian.chosen({"packages": str(tmp_path)}, None, has_earlier_image=False) == "12"
-
-
 @pytest.mark.parametrize(
-    ("variables", "package_for", "has_earlier_image", "expected"),
+    ("variables", "has_earlier_image", "expected"),
     [
-        ({}, None, False, "13"),
-        (PINNED, None, False, "12"),
-        ({"base_image_version": "*"}, None, False, "13"),
-        ({}, "debian12", False, "12"),
-        ({}, "ubuntu26.04", False, "13"),
-        ({}, None, True, "12"),
-        ({}, "debian13", True, "12"),
-        ({"debian_version": "13"}, None, True, "13"),
-        ({"debian_version": "13"}, "debian12", True, "13"),
+        ({}, False, "13"),
+        (PINNED, False, "12"),
+        ({"base_image_version": "*"}, False, "13"),
+        ({}, True, "12"),
+        ({"debian_version": "13"}, True, "13"),
     ],
 )
 def test_only_the_variable_moves_a_folder_to_another_debian(
-    variables: dict[str, str], package_for: str | None, has_earlier_image: bool, expected: str, tmp_path: Path
+    variables: dict[str, str], has_earlier_image: bool, expected: str
 ) -> None:
-    ready = empty_deb(tmp_path / "a.deb", version=VERSION.replace("debian13", package_for)) if package_for else None
-    assert image_debian.chosen(variables, ready, has_earlier_image=has_earlier_image) == expected
+    assert image_debian.chosen(variables, has_earlier_image=has_earlier_image) == expected
+
+
+@pytest.mark.parametrize(("package", "variables"), [(Path("a.deb"), {}), (None, {"packages": "dist/packages"})])
+def test_a_ready_package_does_not_choose_the_debian_of_a_cluster_without_a_record(
+    package: Path | None, variables: dict[str, str], tmp_path: Path
+) -> None:
+    given = Namespace(into=tmp_path, package=package, var=[])
+    assert debian_for(given, Options(variables=variables)) == "13"
+
+    (tmp_path / "main.tf").touch()
+    with pytest.raises(Failed, match="its Debian is unknown"):
+        debian_for(given, Options(variables=variables))
+    assert debian_for(given, Options(variables=variables | {"debian_version": "12"})) == "12"
 
 
 @pytest.mark.parametrize("version", ["11", "trixie", ""])
 def test_another_version_is_refused(version: str) -> None:
     with pytest.raises(Failed, match=r"must be 13 or 12\. .*docs/tasks/install\.md"):
-        image_debian.chosen({"debian_version": version}, None, has_earlier_image=False)
+        image_debian.chosen({"debian_version": version}, has_earlier_image=False)
 
 
 @pytest.mark.parametrize("debian", ["12", "13"])
 def test_the_next_build_has_the_same_debian(debian: str, tmp_path: Path) -> None:
     image_options.record(tmp_path, "ami-1", Options(), debian)
     variables = image_options.chosen(tmp_path, {}, {}).variables
-    assert image_debian.chosen(variables, None, has_earlier_image=True) == debian
+    assert image_debian.chosen(variables, has_earlier_image=True) == debian
 
 
 @pytest.mark.parametrize(

@@ -12,20 +12,19 @@ from tests.delivery.debs import VERSION, empty_deb
 @pytest.mark.parametrize("architecture", ["arm64", None])
 def test_a_package_that_fits_is_accepted_under_any_name(architecture: str | None, tmp_path: Path) -> None:
     ready = empty_deb(tmp_path / "download (1)", architecture="arm64")
-    assert list(package.obstacles(ready, "13", architecture)) == []
+    assert list(package.obstacles(ready, architecture)) == []
 
 
 @pytest.mark.parametrize(
     "other",
     [
         {"architecture": "arm64"},
-        {"version": VERSION.replace("debian13", "debian12")},
-        {"version": "0.7.0-1~debian13"},
+        {"version": "0.8.0-1~debian13"},
         {"name": "etcd-server"},
     ],
 )
 def test_another_package_is_refused(other: dict[str, str], tmp_path: Path) -> None:
-    (said,) = package.obstacles(empty_deb(tmp_path / "a.deb", **other), "13", "amd64")
+    (said,) = package.obstacles(empty_deb(tmp_path / "a.deb", **other), "amd64")
     has, _, needs = said.partition(", but this image needs ")
     assert all(value in has for value in other.values())
     assert needs.startswith(f"etcd-asg-agent {VERSION} amd64")
@@ -36,13 +35,13 @@ def test_a_package_that_is_cut_off_anywhere_is_refused(tmp_path: Path) -> None:
     whole = file.read_bytes().removesuffix(b"\n")
     for size in range(len(whole)):
         file.write_bytes(whole[:size])
-        (said,) = package.obstacles(file, "13", "amd64")
+        (said,) = package.obstacles(file, "amd64")
         assert "is not a complete .deb" in said
 
 
 @pytest.mark.parametrize("name", ["", "absent.deb"])
 def test_a_folder_or_a_missing_file_is_refused(name: str, tmp_path: Path) -> None:
-    (said,) = package.obstacles(tmp_path / name, "13", "amd64")
+    (said,) = package.obstacles(tmp_path / name, "amd64")
     assert "cannot be read" in said
 
 

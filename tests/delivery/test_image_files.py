@@ -16,7 +16,6 @@ from agent.settings.kinds import FALSE_WORDS, TRUE_WORDS
 from agent.settings.loading import DEFAULT_PATH, load
 from packer.image import data_volume, manifest, volume_handover
 from packer.image.data_volume import EDGE, MIB, SAMPLE, STRIDE, GivenUp, NotBlank, Signature
-from tests.delivery.debs import BESIDE_A_LEFTOVER, DEBIAN_CHOICES
 from tests.delivery.paths import OLD_PACKER, PACKER
 from tests.delivery.units import DEFAULTS, unit
 from tests.kit.etcd.versions import pinned
@@ -24,7 +23,7 @@ from tests.kit.etcd.versions import pinned
 IMAGE = PACKER / "image"
 UNITS = PACKER.parent / "systemd/volumes"
 SSH_FROM = 'ssh_from=["203.0.113.7/32"]'
-PACKAGE = "dist/packages/etcd-asg-agent_1.0~debian13_amd64.deb"
+PACKAGE = "dist/packages/etcd-asg-agent_1.0~dev0-1_amd64.deb"
 (PINNED,) = re.findall(r"^PINNED=(.*)$", (PACKER / "install-etcd").read_text(), re.MULTILINE)
 LINE = f"--etcd {PINNED.rpartition('.')[0]}"
 ETCD_BUILD = f"dist/packages/etcd_{PINNED}_amd64.tar.gz"
@@ -46,10 +45,13 @@ class Checkout:
     root: Path
     text: str  # of the template, as far as Debian's Packer knows it
 
-    def packer(self, *arguments: str, asked: str = "", etcd: str = LINE) -> subprocess.CompletedProcess[str]:
+    def packer(
+        self, *arguments: str, asked: str = "", etcd: str = LINE, debian: str = "13"
+    ) -> subprocess.CompletedProcess[str]:
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.root), "CHECKPOINT_DISABLE": "1"}
         verb, *options = arguments
-        command: list[str | Path] = [OLD_PACKER, verb, *([f"-var=etcd={etcd}"] if etcd else []), *options, "packer"]
+        required = [f"-var={name}={value}" for name, value in (("etcd", etcd), ("debian_version", debian)) if value]
+        command: list[str | Path] = [OLD_PACKER, verb, *required, *options, "packer"]
         return subprocess.run(
             command, cwd=self.root, env=environment, input=asked, capture_output=True, text=True, check=False
         )
@@ -90,11 +92,12 @@ def test_packer_validates_it(checkout: Checkout) -> None:
 
 @pytest.mark.delivery
 def test_packages_are_taken_from_where_they_are_made_and_without_any_nothing_is_begun(checkout: Checkout) -> None:
+    (checkout.root / PACKAGE).with_name("etcd-asg-agent_0.8.0-1~debian13_amd64.deb").touch()
     assert checkout.packer("console", "-var", SSH_FROM, asked="local.packages").stdout.split('"')[1::2] == [PACKAGE]
     (checkout.root / PACKAGE).unlink()
     done = checkout.packer("validate", "-var", SSH_FROM)  # as `build` does before anything else
     assert done.returncode != 0
-    assert "There is no package for Debian 13 or 12 in that folder" in done.stdout + done.stderr
+    assert "There is no package of the agent in that folder" in done.stdout + done.stderr
 
 
 @pytest.mark.delivery
@@ -103,6 +106,9 @@ def test_packages_are_taken_from_where_they_are_made_and_without_any_nothing_is_
     [
         ("", "Name etcd's line with"),
         ("--sha256 published", "Name etcd's line with"),
+        ("3.7", "Name etcd's line with"),
+        ("--etcd 3.7 3.6", "takes only --etcd"),
+        ("--etcd 3.7 --sha256", "takes only --etcd"),
         ("--etcd 3.6", "make packages ETCD_LINE=3.6"),
         ("--etcd 3.7.2", "add --sha256"),
     ],
@@ -126,32 +132,16 @@ def test_only_the_named_build_of_etcd_is_uploaded(checkout: Checkout, etcd: str,
 
 
 @pytest.mark.delivery
-@pytest.mark.parametrize(("packaged", "variables", "expected"), DEBIAN_CHOICES)
-def test_the_debian_follows_the_variable_the_packages_and_the_base_version(
-    checkout: Checkout, packaged: str, variables: dict[str, str], expected: str
-) -> None:
-    (checkout.root / PACKAGE).unlink()
-    for version in packaged.split():
-        (checkout.root / PACKAGE.replace("debian13", f"debian{version}")).touch()
-    given = [f"-var={SSH_FROM}", *(f"-var={name}={value}" for name, value in variables.items())]
-    assert f" on Debian {expected}: " in checkout.packer("console", *given, asked="local.description").stdout
-    uploaded = checkout.packer("console", *given, asked="local.packages").stdout.split('"')[1::2]
-    assert uploaded == [PACKAGE.replace("debian13", f"debian{expected}")]
+@pytest.mark.parametrize("debian", ["12", "13"])
+def test_the_image_gets_the_named_debian(checkout: Checkout, debian: str) -> None:
+    done = checkout.packer("console", "-var", SSH_FROM, asked="local.description", debian=debian)
+    assert f" on Debian {debian}: " in done.stdout
 
 
 @pytest.mark.delivery
-def test_an_earlier_releases_package_does_not_choose_the_debian(checkout: Checkout) -> None:
-    (checkout.root / "agent").symlink_to(PACKER.parent / "agent")
-    for name in BESIDE_A_LEFTOVER:
-        (checkout.root / PACKAGE).with_name(name).touch()
-    uploaded = checkout.packer("console", f"-var={SSH_FROM}", asked="local.packages").stdout.split('"')[1::2]
-    assert uploaded == [f"dist/packages/{BESIDE_A_LEFTOVER[1]}"]
-
-
-@pytest.mark.delivery
-@pytest.mark.parametrize(("version", "said"), [("12", "debian12')"), ("11", "docs/tasks/install.md")])
-def test_a_debian_without_a_package_is_refused(checkout: Checkout, version: str, said: str) -> None:
-    done = checkout.packer("validate", "-var", SSH_FROM, "-var", f"debian_version={version}")
+@pytest.mark.parametrize(("debian", "said"), [("", "Name the Debian with"), ("11", "docs/tasks/install.md")])
+def test_without_a_supported_debian_nothing_is_begun(checkout: Checkout, debian: str, said: str) -> None:
+    done = checkout.packer("validate", "-var", SSH_FROM, debian=debian)
     assert done.returncode != 0
     assert said in done.stdout + done.stderr
 
@@ -186,7 +176,8 @@ def test_the_ssm_agent_is_installed_only_on_request(checkout: Checkout) -> None:
 @pytest.mark.parametrize(
     ("given", "expected"),
     [
-        ((), f"session_manager=false agent=1.0 etcd={PINNED} etcd_from=build key=default root_gib=8 commit=unknown"),
+        ((),
+         f"session_manager=false agent=1.0.dev0 etcd={PINNED} etcd_from=build key=default root_gib=8 commit=unknown"),
         (("session_manager=true",), "session_manager=true"),
         (("kms_key_id=alias/a",), "key=own"),
         (("etcd=--etcd-mirror https://me:secret@a/?secret --etcd 3.5.33 --sha256 published",),

@@ -14,7 +14,7 @@ import pytest
 from agent import __version__
 from lab.client import Lab
 from tests.delivery import small_production
-from tests.delivery.debs import VERSION, empty_deb
+from tests.delivery.debs import empty_deb
 from tests.delivery.small_production import IN_ITS_FOLDER, SMALL, ApplyAChange, public_subnet, running_image
 from tests.delivery.user import MARKS, User
 from tests.kit.checkout import ROOT
@@ -55,7 +55,7 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
     )
 
     user.types(f"git checkout -qf {new_commit}")
-    package = empty_deb(user.home / "ready.deb", version=VERSION.replace("debian13", "debian12"))
+    package = empty_deb(user.home / "ready.deb")
     ready = {"--into": f"--package {package} --into"}
     said = user.types(builds.filled(ready).script)
     assert "This folder stays on Debian 12" in said
