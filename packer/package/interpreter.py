@@ -113,7 +113,7 @@ async def fetched(archive: Archive, cache: Path) -> Path:
 
 async def make_environment(subdir: rattler.Subdir, cache: Path, environment: Path) -> None:
     """Install the locked archives whole, as conda would. They are unpacked beside the environment."""
-    files = await asyncio.gather(*(fetched(archive, cache) for archive in locked(subdir)))
+    files = [await fetched(archive, cache) for archive in locked(subdir)]
     await rattler.install(
         [await rattler.RepoDataRecord.from_package_archive(file) for file in files],
         target_prefix=environment,

@@ -39,12 +39,13 @@ overrides:
 # Last, because `build` appends the links of layout.py.
 contents:
   - {src: root/opt/etcd-asg-agent/, dst: /opt/etcd-asg-agent/, type: tree}
+  # Without a mode, nfpm takes that of the link's target on the building machine, and may pack a folder instead.
+  - {src: /opt/etcd-asg-agent/bin/etcd-asg-agent, dst: /usr/bin/etcd-asg-agent, type: symlink, file_info: &link {mode: 0777}}
+  - {src: /opt/etcd-asg-agent/bin/install-etcd, dst: /usr/bin/install-etcd, type: symlink, file_info: *link}
   # Python uses the system's CAs and time zones, which the system's updates and its administrators keep current.
-  - {src: /etc/ssl/certs/ca-certificates.crt, dst: /opt/etcd-asg-agent/python/ssl/cert.pem, type: symlink, packager: deb}
-  - {src: /etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem, dst: /opt/etcd-asg-agent/python/ssl/cert.pem, type: symlink, packager: rpm}
-  - {src: /usr/share/zoneinfo, dst: /opt/etcd-asg-agent/python/share/zoneinfo, type: symlink}
-  - {src: /opt/etcd-asg-agent/bin/etcd-asg-agent, dst: /usr/bin/etcd-asg-agent, type: symlink}
-  - {src: /opt/etcd-asg-agent/bin/install-etcd, dst: /usr/bin/install-etcd, type: symlink}
+  - {src: /etc/ssl/certs/ca-certificates.crt, dst: /opt/etcd-asg-agent/python/ssl/cert.pem, type: symlink, file_info: *link, packager: deb}
+  - {src: /etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem, dst: /opt/etcd-asg-agent/python/ssl/cert.pem, type: symlink, file_info: *link, packager: rpm}
+  - {src: /usr/share/zoneinfo, dst: /opt/etcd-asg-agent/python/share/zoneinfo, type: symlink, file_info: *link}
   - {src: root/units/, dst: /usr/lib/systemd/system/, type: tree}
   - {src: root/sysusers.conf, dst: /usr/lib/sysusers.d/etcd-asg-agent.conf, file_info: {mode: 0644}}
   - {src: root/polkit.rules, dst: /usr/share/polkit-1/rules.d/50-etcd-asg-agent.rules, file_info: {mode: 0644}}
