@@ -112,14 +112,22 @@ def metrics_page(port_url: str, deadline: timedelta, tls: TlsFiles | None = None
 
 def read_page(url: str, deadline: timedelta, tls: TlsFiles | None = None) -> tuple[int, bytes]:
     """Return the status and body of one of etcd's HTTP pages. Raise Unavailable."""
-    context = tls.context() if tls is not None and url.startswith("https://") else None
     try:
-        with urllib3.PoolManager(num_pools=1, ssl_context=context) as pool:
+        with pool_for(url, tls) as pool:
             return fetch(pool, url, ETCD_METRICS, deadline.total_seconds())
     except OverLimit as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} is {error}: is it etcd's?") from error
     except (urllib3.exceptions.HTTPError, ValueError) as error:
         raise _translate_error(error, url) from error
+
+
+def pool_for(url: str, tls: TlsFiles | None) -> urllib3.PoolManager:
+    """Return a pool for one of etcd's HTTP pages, which trusts only the CAs of `tls`. Raise Unavailable."""
+    if not url.lower().startswith("https:"):  # urllib3 ignores the case of a scheme
+        return urllib3.PoolManager(num_pools=1)
+    if tls is None:  # without a context, urllib3 would trust the system's CAs
+        raise Unavailable(UnknownReason.OURS, f"{url} uses TLS and no CA file is configured")
+    return urllib3.PoolManager(num_pools=1, ssl_context=tls.context())
 
 
 def _translate_error(error: Exception, url: str) -> Unavailable:

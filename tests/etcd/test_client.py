@@ -4,6 +4,7 @@
 """
 
 import hashlib
+import os
 import socket
 import subprocess
 import sys
@@ -22,7 +23,7 @@ import pytest
 from agent.etcd.channels import MAX_CHANNELS, TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.etcd.library import grpc
-from agent.etcd.metrics import sync_histogram
+from agent.etcd.metrics import metrics_page, sync_histogram
 from agent.interfaces import Etcd
 from agent.model.etcd.cluster import Alarm, AlarmKind, Member, MemberStatus
 from agent.model.faults import Refused, Unavailable
@@ -317,6 +318,24 @@ def test_a_failed_handshake_writes_nothing_to_stderr(tls: Secured) -> None:
     command = [sys.executable, "-W", "error", "-c", HANDSHAKE, str(tls.other_ca.cert), tls.endpoint]
     done = subprocess.run(command, check=False, cwd=ROOT, capture_output=True, text=True, timeout=120)
     assert (done.stdout.strip(), done.stderr) == ("ours", "")
+
+
+@pytest.mark.parametrize("content", ["nothing", "another CA"])
+def test_grpcs_default_authorities_are_never_trusted(tls: Secured, tmp_path: Path, content: str) -> None:
+    """It runs in its own process, because gRPC reads its default CAs only once."""
+    (ca := tmp_path / "ca.pem").write_bytes(b"" if content == "nothing" else tls.other_ca.cert.read_bytes())
+    defaults = dict.fromkeys(("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", "SSL_CERT_FILE"), str(tls.ca.cert))
+    command = [sys.executable, "-c", HANDSHAKE, ca, tls.endpoint]
+    assert subprocess.check_output(command, cwd=ROOT, env=os.environ | defaults, text=True) == "ours\n"
+
+
+def test_the_systems_authorities_are_never_trusted_for_a_page(tls: Secured, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SSL_CERT_FILE", str(tls.ca.cert))
+    for url in (tls.endpoint, tls.endpoint.upper()):
+        assert metrics_page(url, timedelta(seconds=60), TlsFiles(tls.ca.cert))
+        for files in (None, TlsFiles(tls.other_ca.cert)):
+            with unavailable(UnknownReason.OURS):
+                metrics_page(url, timedelta(seconds=60), files)
 
 
 def test_wrong_tls_files_are_a_local_fault(tls: Secured, tmp_path: Path) -> None:

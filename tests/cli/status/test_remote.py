@@ -169,8 +169,9 @@ def test_with_a_settings_file_other_commands_ask_the_tunnel_and_else_the_agents(
 
 
 @pytest.mark.tier("night")
-def test_with_tls_only_the_published_authority_is_trusted(served, typed, tmp_path) -> None:
+def test_with_tls_only_the_published_authority_is_trusted(served, typed, tmp_path, monkeypatch) -> None:
     ours, other = Authority(tmp_path, "ours"), Authority(tmp_path, "other")
+    monkeypatch.setenv("SSL_CERT_FILE", str(ours.cert))  # the system's store must not count
     pair = ours.issue("agent")
     served.serve(A, status_of(Scene(), A), ServerFiles(pair.cert, pair.key))
     served.serve(B, status_of(Scene(), B))

@@ -15,6 +15,7 @@ import msgspec
 import urllib3
 
 from agent.etcd.channels import TlsFiles
+from agent.etcd.metrics import pool_for
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import UnknownReason
@@ -68,12 +69,8 @@ def require_peer(url: PeerUrl, tls: TlsFiles | None, member: MemberId) -> None:
 
 def _read[T](url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
     """Fetch and parse one page. Translate HTTP, TLS and decoding errors into Unavailable."""
-    secure = url.startswith("https://")
-    if secure and tls is None:
-        raise Unavailable(UnknownReason.OURS, f"{url} uses TLS and no CA file is configured")
-
     try:
-        with urllib3.PoolManager(ssl_context=tls.context() if secure and tls else None) as pool:
+        with pool_for(url, tls) as pool:
             # The size limit for /metrics is used for the other pages too.
             status, body = fetch(pool, url, ETCD_METRICS, TIMEOUT_SECONDS)
         if status != 200:
@@ -87,5 +84,6 @@ def _read[T](url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} is not a page of etcd: {error}") from error
     except urllib3.exceptions.HTTPError as error:
         # etcd may reject a certificate by just closing the connection. So every broken TLS connection counts as OURS.
+        secure = url.startswith("https://")
         why = UnknownReason.OURS if secure else UnknownReason.FAILED
         raise Unavailable(why, f"{url} {'fails at TLS' if secure else 'closes the connection'}: {error}") from error
