@@ -16,10 +16,10 @@ from threading import Lock
 from time import perf_counter
 from typing import Any
 
-import botocore.session
 from botocore.credentials import ReadOnlyCredentials, create_credential_resolver
 
 from agent.aws.errors import DENIED, LOCAL_FAULTS, BadCredentials
+from agent.aws.trust import TrustingSession
 from agent.model.aws.credentials import Expiring
 from agent.system.clock import SystemClock
 
@@ -42,7 +42,7 @@ RELOAD_EVERY = timedelta(seconds=15)
 """While AWS refuses requests, the provider is asked for other keys at most this often."""
 
 
-class Session(botocore.session.Session):
+class Session(TrustingSession):
     """A session whose credentials raise only BadCredentials."""
 
     _guarded: GuardedCredentials | None = None

@@ -282,6 +282,14 @@ def _explained(error: Exception) -> str:
         return (
             "credentials from `aws login` need this program's extra `login`: see `etcd-asg-agent runbook own-machine`"
         )
+
+    # A provider of credentials makes requests too. If it meets a bad certificate, renewing them would not help.
+    cause = error.__cause__ if isinstance(error, BadCredentials) else error
+    # botocore's text for a proxy leaves out why the connection failed.
+    text = f"{cause}: {cause.kwargs.get('error')}" if isinstance(cause, aws.ProxyConnectionError) else str(cause)
+    if "CERTIFICATE_VERIFY_FAILED" in text:
+        fix = "add that to the system's store, or to the file that AWS_CA_BUNDLE names"
+        return f"{_one_line(text)}: the certificate is not trusted; if it is from your company's CA, {fix}"
     return _one_line(error)
 
 

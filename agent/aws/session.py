@@ -13,7 +13,7 @@ arguments. Among them, `context` is a dict that passes from one event of a reque
 - A request whose keys AWS refuses is repeated once if their provider has new ones (`agent.aws.credentials`).
 - Every request to a bucket whose owner is known carries that owner, so S3 refuses it if another account has the name.
 - The region is always passed in. botocore finds endpoints and credentials by its own rules (`AWS_ENDPOINT_URL*`, the
-  environment, IMDS at `AWS_EC2_METADATA_SERVICE_ENDPOINT`).
+  environment, IMDS at `AWS_EC2_METADATA_SERVICE_ENDPOINT`). `agent.aws.trust` chooses the CAs.
 """
 
 import os
@@ -27,7 +27,6 @@ from time import perf_counter
 from typing import Any
 
 import boto3
-import botocore.session
 from botocore.config import Config
 from botocore.exceptions import (
     BotoCoreError,
@@ -376,7 +375,7 @@ class Aws:
 
 def region_of_profile(profile: str) -> str:
     """Return the region that the AWS config file names for this profile, or for the default one. Empty if none."""
-    return str(botocore.session.Session(profile=profile or None).get_scoped_config().get("region", ""))
+    return str(Session(profile=profile or None).get_scoped_config().get("region", ""))
 
 
 def _parse_time(value: Any) -> datetime:

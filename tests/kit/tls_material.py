@@ -26,10 +26,16 @@ class Pair:
 
 
 class Authority:
-    """A certificate authority whose files live in one folder."""
+    """A certificate authority whose files live in one folder. Only a `strict` one states the use of its key."""
 
     def __init__(
-        self, folder: Path, name: str, valid: timedelta = timedelta(hours=1), issuer: Authority | None = None
+        self,
+        folder: Path,
+        name: str,
+        valid: timedelta = timedelta(hours=1),
+        issuer: Authority | None = None,
+        *,
+        strict: bool = False,
     ) -> None:
         self._folder = folder
         self._key = ec.generate_private_key(ec.SECP256R1())
@@ -39,6 +45,10 @@ class Authority:
         builder = issuer._builder(self._subject, self._key, valid).add_extension(
             x509.BasicConstraints(ca=True, path_length=None), critical=True
         )
+        if strict:
+            others = ("digital_signature", "content_commitment", "key_encipherment", "data_encipherment")
+            unused = dict.fromkeys((*others, "key_agreement", "encipher_only", "decipher_only"), False)
+            builder = builder.add_extension(x509.KeyUsage(key_cert_sign=True, crl_sign=True, **unused), critical=True)
         self.cert = folder / f"{name}.pem"
         self.cert.write_bytes(builder.sign(issuer._key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM))
 

@@ -15,12 +15,12 @@ from email.utils import parsedate_to_datetime
 from typing import Any
 
 import boto3
-import botocore.session
 from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from agent.aws.errors import ApiCall, translate_error
+from agent.aws.trust import TrustingSession
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.machine import Machine
@@ -96,7 +96,7 @@ def compare_with_s3(bucket: str, region: str, now: Callable[[], datetime]) -> Cl
     )
     asked = ApiCall("s3", "HeadBucket", f"bucket {bucket}")
     try:
-        session = boto3.Session(botocore_session=botocore.session.Session(), region_name=region)
+        session = boto3.Session(botocore_session=TrustingSession(), region_name=region)
         client: Any = session.client("s3", config=config)
     except (BotoCoreError, ValueError) as error:  # a missing profile, or an invalid config file, region or endpoint
         raise Refused(f"invalid AWS configuration: {error}", UnknownReason.OURS) from error
