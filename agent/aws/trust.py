@@ -17,7 +17,7 @@ from typing import Any
 
 import botocore.session
 from botocore.exceptions import SSLError
-from botocore.httpsession import get_cert_path
+from botocore.httpsession import create_urllib3_context, get_cert_path
 
 from agent.system.transient_files import transient_file
 
@@ -29,14 +29,32 @@ class TrustingSession(botocore.session.Session):  # noqa: TID251 - the one subcl
     """A session whose clients trust the system's store too. The clients that fetch credentials are among them."""
 
     def create_client(self, service_name: str, *args: Any, **options: Any) -> Any:
-        is_named = self.get_config_variable("ca_bundle") is not None or "REQUESTS_CA_BUNDLE" in os.environ
-        if not is_named:
-            store = ssl.get_default_verify_paths()
-            try:
-                options["verify"] = _joined_bundle(store.cafile, store.capath)
-            except OSError as error:
-                raise SSLError(endpoint_url=f"{service_name}: cannot list the trusted CAs:", error=error) from error
-        return super().create_client(service_name, *args, **options)
+        if self.get_config_variable("ca_bundle") is not None or "REQUESTS_CA_BUNDLE" in os.environ:
+            return super().create_client(service_name, *args, **options)
+
+        store = ssl.get_default_verify_paths()
+        try:
+            options["verify"] = bundle = _joined_bundle(store.cafile, store.capath)
+        except OSError as error:
+            raise SSLError(endpoint_url=f"{service_name}: cannot list the trusted CAs:", error=error) from error
+        client: Any = super().create_client(service_name, *args, **options)
+
+        # botocore has no public way to pass a context. It only saves time, so a version without these names works too.
+        with suppress(AttributeError):
+            pools = client._endpoint.http_session._manager  # noqa: SLF001
+            pools.connection_pool_kw["ssl_context"] = _shared_context(bundle)
+        return client
+
+
+@cache
+def _shared_context(_bundle: str) -> ssl.SSLContext:
+    """Return botocore's usual TLS context, one for all clients with this bundle, which must never change.
+
+    It parses the bundle only once. urllib3 asks for that with each new connection, which would take 7 ms each time.
+    """
+    context: ssl.SSLContext = create_urllib3_context()
+    context.load_verify_locations = cache(context.load_verify_locations)  # type: ignore[method-assign, assignment]
+    return context
 
 
 @cache
@@ -54,7 +72,6 @@ def _joined_bundle(system_file: str | None, system_folder: str | None) -> str:
     if system <= own:
         return own_bundle
 
-    # Most CAs are in both. Write each only once, because every new connection parses the whole file.
     joined = transient_file()
     joined.write_bytes(b"\n".join(own | system))
     return str(joined)

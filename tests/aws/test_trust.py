@@ -8,6 +8,7 @@ import sys
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from hashlib import sha1
+from pathlib import Path
 
 import pytest
 from botocore.httpsession import get_cert_path
@@ -71,6 +72,10 @@ def write_config(text, tmp_path, monkeypatch):
     monkeypatch.setenv("AWS_CONFIG_FILE", str(config))
 
 
+def bundle_in_use():
+    return TrustingSession().create_client("s3", REGION)._endpoint.http_session._verify
+
+
 def ask():
     Aws(REGION, PATIENT, PATIENT).call(ApiCall("s3", "HeadObject"), Bucket="bucket", Key="key")
 
@@ -112,9 +117,23 @@ def test_botocores_own_authorities_stay(has_store, company, monkeypatch):
 
     if has_store:
         monkeypatch.setenv("SSL_CERT_FILE", str(company.cert))
-    used = TrustingSession().create_client("s3", REGION)._endpoint.http_session._verify
     added = authorities_in(company.cert) if has_store else set()
-    assert authorities_in(used) == authorities_in(get_cert_path(True)) | added
+    assert authorities_in(bundle_in_use()) == authorities_in(get_cert_path(True)) | added
+
+
+def test_the_bundle_is_read_once_for_all_connections_and_clients(company, requests, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_FILE", str(company.cert))
+    ask()
+    Path(bundle_in_use()).write_text("no certificate")
+    transfer()
+    assert len(requests) == 2
+
+
+def test_a_trusted_certificate_must_name_the_endpoint(url, company, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_FILE", str(company.cert))
+    monkeypatch.setenv("AWS_ENDPOINT_URL", url.replace("127.0.0.1", "localhost"))
+    with unavailable(UnknownReason.OURS, "SSL validation failed.*match"):
+        ask()
 
 
 @pytest.mark.parametrize("way", ["AWS_CA_BUNDLE", "ca_bundle", "REQUESTS_CA_BUNDLE"])
