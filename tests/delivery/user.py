@@ -87,6 +87,7 @@ def user(tmp_path: Path, provider: int, users_account: LabSpec) -> Iterator[User
     tools.mkdir()
     mac_tools.install(tools)
     (tools / "aws").symlink_to(aws_cli())
+    (tools / "python3").symlink_to(Path(sys.executable).resolve())  # without the packages of .venv
     for name in PROGRAMS:
         command = f'PYTHONPATH={ROOT} exec {sys.executable} -P -m tests.delivery.stand_ins {name} "$@"'
         (tools / name).write_text(f"#!/bin/sh\n{command}\n")
