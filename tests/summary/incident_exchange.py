@@ -64,13 +64,24 @@ def denied_backups(scene):
         scene.quiet_round(name, shipping=shipping, manifest=ex.manifest())
 
 
+FROM_THE_START = replace(SERIES, first_index=1, cluster_id=ex.record(A, B, C).initial_cluster_id)
+
+
+def stopped_member_before_the_first_snapshot(scene):
+    shipping = Shipping(ShippingState.SHIPPING, header(1000, series=FROM_THE_START))
+    scene.has_snapshots()
+    for name in (A, B, C):
+        example = ex.a_healthy_three(name).remembering(manifest=None, listed=())
+        scene.plays(example.seeing(snapshots=(), manifest=None, shipping=shipping))
+    scene.loses(C)
+
+
 def no_quorum_before_the_first_snapshot(scene):
-    series = replace(SERIES, first_index=1, cluster_id=ex.record(A, B, C).initial_cluster_id)
     scene.has_snapshots()
     for name in (A, B, C):
         example = ex.a_lost_three(name).remembering(manifest=None, listed=())
         # Only A has read the log archive, so B must take what it holds from A's view.
-        read = {"log_archive": ending_with(header(series=series))} if name == A else {}
+        read = {"log_archive": ending_with(header(series=FROM_THE_START))} if name == A else {}
         scene.plays(example.seeing(snapshots=(), manifest=None, **read))
         scene.answers[name] = ex.SILENT
     scene.listing = ex.fleet(*map(ex.instance, (A, B, C)))
@@ -80,6 +91,7 @@ INCIDENTS = (
     stopped_member,
     disk_about_to_end,
     no_quorum,
+    stopped_member_before_the_first_snapshot,
     no_quorum_before_the_first_snapshot,
     full_database,
     failed_restore_test,

@@ -67,10 +67,11 @@ def test_each_reads_the_others_view_and_status(released, reader_is_released):
 
 
 @pytest.mark.parametrize("reader_is_released", [True, False])
-def test_each_counts_the_log_archive_that_the_other_has_read_before_the_first_snapshot(released, reader_is_released):
+def test_each_counts_the_log_archive_before_the_first_snapshot(released, reader_is_released):
     reader, writer = (released, CHECKOUT) if reader_is_released else (CHECKOUT, released)
-    understood = run(reader, "read", run(writer, "write"))["no_quorum_before_the_first_snapshot"]
-    assert understood["summary"]["backups"]["saved_by_archive_alone"]
+    understood = run(reader, "read", run(writer, "write"))
+    assert understood["stopped_member_before_the_first_snapshot"]["summary"]["backups"]["protected"]
+    assert understood["no_quorum_before_the_first_snapshot"]["summary"]["backups"]["saved_by_archive_alone"]
 
 
 def test_the_last_release_reads_the_view_and_the_history_of_an_agent_that_starts_instances(released):
