@@ -46,8 +46,10 @@ def packer(lab: Lab, words: list[str]) -> int:
     source = 'source "amazon-ebs" "debian" {\n'
     skips = "".join(f"skip_{each} = true\n" for each in ("credential_validation", "metadata_api_check"))
     in_lab = f'{source}custom_endpoint_ec2 = "{lab.endpoint}"\ncommunicator = "none"\n{skips}'
-    with TemporaryDirectory() as folder:
-        shutil.copytree(words[-1], folder, ignore=shutil.ignore_patterns("plugins.pkr.hcl"), dirs_exist_ok=True)
+    with TemporaryDirectory() as checkout:
+        folder = Path(checkout, "packer")
+        shutil.copytree(words[-1], folder, ignore=shutil.ignore_patterns("plugins.pkr.hcl"))
+        Path(checkout, "systemd").symlink_to(Path(words[-1]).resolve().with_name("systemd"))  # the template uploads it
         template = Path(folder, "etcd.pkr.hcl")
         text = re.sub(r"  imds_support .*", "", template.read_text())  # newer than this plugin
         template.write_text(text)
