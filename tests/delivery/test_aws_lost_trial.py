@@ -11,6 +11,7 @@ from lab.aws.foundation import IMAGE, client
 from lab.client import Lab
 from lab.spec import ACCOUNT, REGION
 from tests.delivery.debs import empty_deb
+from tests.delivery.releases import as_if_built
 from tests.delivery.user import MARKS, User, check_out, delete_every_vpc
 from tests.kit.manual.pages import Blocks, runs
 from tests.kit.releases import LAST_RELEASE
@@ -179,6 +180,7 @@ def test_a_trial_of_the_last_release_is_removed_by_the_advised_command(user: Use
     checkout = user.home / "checkout"
     shutil.rmtree(checkout)
     LAST_RELEASE.check_out(checkout)
+    as_if_built(checkout / ".cache/etcd-builds")
     package = empty_deb(user.home / "released.deb", version=f"{LAST_RELEASE.name}-1~debian13")
     name, others = create_and_lose_a_trial(user, f"--package {package}")
 
