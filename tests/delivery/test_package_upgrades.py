@@ -93,3 +93,21 @@ def test_an_rpm_keeps_edited_settings_without_asking(root: Path) -> None:
     run(*rpm, "--erase", "etcd-asg-agent")
     assert (root / f"{SETTINGS}.rpmsave").read_bytes() == EDITED
     assert list(root.glob("opt/*")) == []
+
+
+@pytest.mark.skipif(shutil.which("rpm") is None, reason="needs rpm")
+def test_an_rpm_goes_back_and_leaves_nothing_of_its_python(root: Path) -> None:
+    rpm = ("rpm", "--root", str(root), "--nodeps")
+    run(*rpm, "--install", *(BUILDS / "next").glob("*.rpm"))
+    run(*rpm, "--upgrade", "--oldpackage", *(BUILDS / RELEASED).glob("*.rpm"))
+    assert RELEASED in agent(root, "--version")
+    assert not (root / "opt/etcd-asg-agent/python").exists()
+
+
+def test_a_failed_upgrade_leaves_the_installed_deb_as_it_was(root: Path) -> None:
+    dpkg_install(root, "one")
+    before = sorted(root.glob("opt/**"))
+    whole = the_deb("next").read_bytes()
+    (root / "root/cut.deb").write_bytes(whole[: len(whole) // 2])
+    assert subprocess.run(["chroot", root, "dpkg", "--install", "/root/cut.deb"], check=False).returncode != 0
+    assert sorted(root.glob("opt/**")) == before
