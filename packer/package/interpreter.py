@@ -17,6 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import rattler
+from rattler.exceptions import InvalidUrlError
 from rattler.package_streaming import download_bytes
 
 LOCK = Path(__file__).with_name("python.lock")
@@ -51,6 +52,11 @@ UNUSED = re.compile(
 )
 """What no daemon needs of the standard library. Without it, Python needs no Tk, ncurses, libedit or libuuid."""
 
+WAYS_TO_CONDA_FORGE = (
+    "Behind a proxy, set https_proxy, and SSL_CERT_FILE if it has a CA of its own. "
+    "For a mirror, set CONDA_CHANNEL_ALIAS to the URL that has the folder conda-forge."
+)
+
 
 @dataclass(frozen=True)
 class Archive:
@@ -63,7 +69,10 @@ class Archive:
 def channel() -> rattler.Channel:
     """Return conda-forge, or a mirror of it, which conda's own variable names."""
     mirror = os.environ.get("CONDA_CHANNEL_ALIAS")
-    return rattler.Channel("conda-forge", rattler.ChannelConfig(mirror) if mirror else None)
+    try:
+        return rattler.Channel("conda-forge", rattler.ChannelConfig(mirror) if mirror else None)
+    except InvalidUrlError:
+        sys.exit("build: CONDA_CHANNEL_ALIAS is no URL such as https://HOST/PATH. In a login, write / as %2F.")
 
 
 # ---- lock ----------------------------------------------------------------------------------------------------------
@@ -101,8 +110,8 @@ async def fetched(archive: Archive, cache: Path) -> Path:
     try:
         content = await download_bytes(client, f"{channel().base_url}{archive.path}")
     except RuntimeError as error:
-        advice = "Set https_proxy, or set CONDA_CHANNEL_ALIAS to the URL of a mirror that has the folder conda-forge"
-        sys.exit(f"build: {archive.path} cannot be downloaded from conda-forge: {error}. {advice}")
+        cause = re.sub(r"\w+://[^\s)]*", "…", str(error))  # a mirror's URL may have a token in its path
+        sys.exit(f"build: {archive.path} cannot be downloaded from conda-forge ({cause}). {WAYS_TO_CONDA_FORGE}")
     if hashlib.sha256(content).hexdigest() != archive.sha256:
         sys.exit(f"build: {archive.path} does not have the checksum of python.lock: the server or a proxy altered it")
 

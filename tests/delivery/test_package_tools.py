@@ -47,11 +47,11 @@ def test_a_program_for_a_newer_glibc_fails_the_build(tmp_path):
 
 @pytest.fixture
 def mirror(tmp_path):
-    """Yields the URL of a mirror of conda-forge, with a login in it."""
-    shutil.copytree(ARCHIVES, tmp_path / "mirror/conda-forge")
+    """Yields the URL of a mirror of conda-forge, with a login and a token in it."""
+    shutil.copytree(ARCHIVES, tmp_path / "mirror/t/t0ken/conda-forge")
     with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path / "mirror")) as server:
         Thread(target=server.serve_forever, daemon=True).start()
-        yield f"http://builder:s3cret@127.0.0.1:{server.server_port}"
+        yield f"http://builder:s3cret@127.0.0.1:{server.server_port}/t/t0ken"
         server.shutdown()
 
 
@@ -75,11 +75,19 @@ def test_a_damaged_archive_in_the_cache_is_fetched_again_from_the_mirror(mirror,
     ids=["altered", "missing"],
 )
 def test_a_mirrors_fault_is_one_line_without_the_login(spoil, said, mirror, tmp_path):
-    for archive in tmp_path.glob("mirror/conda-forge/*/openssl-*"):
+    for archive in tmp_path.glob("mirror/t/t0ken/conda-forge/*/openssl-*"):
         spoil(archive)
     done = install(tmp_path, mirror)
     assert done.returncode == 1
     (line,) = done.stderr.splitlines()
     assert said in line
     assert "s3cret" not in line
+    assert "t0ken" not in line
     assert not (tmp_path / "python").exists()
+
+
+@pytest.mark.parametrize("url", ["mirror.example/conda", "http://builder:s3/cret@127.0.0.1:1"])
+def test_a_mirror_that_is_no_url_is_one_line_without_it(url, tmp_path):
+    (line,) = install(tmp_path, url).stderr.splitlines()
+    assert "CONDA_CHANNEL_ALIAS is no URL" in line
+    assert "cret" not in line
