@@ -229,7 +229,7 @@ def _fetch(url: str, headers: Headers, file: Path) -> HTTPError | None:
     request = urllib.request.Request(url, headers=dict(headers))  # noqa: S310 (_parsed checks the scheme)
     try:
         with urllib.request.build_opener(redirects).open(request, timeout=TIMEOUT_S) as answer, file.open("wb") as copy:
-            shutil.copyfileobj(answer, copy)
+            copy.write(answer.read())  # unlike a read in pieces, this raises if the answer is cut off
     except HTTPError as refusal:
         refusal.close()
         return refusal

@@ -19,15 +19,19 @@ def basic(login: str) -> str:
 
 
 class Handler(BaseHTTPRequestHandler):
-    """The first folder of the path is the status to answer with. `go` wants a login, and `moved` redirects."""
+    """The first folder of the path is the status to answer with. `go` wants a login, and `moved` redirects.
+
+    A second folder `cut` ends the answer early.
+    """
 
     def do_GET(self) -> None:
         folder, login = self.path.split("/")[1], self.headers.get("Authorization")
         self.server.asked.append((folder, login))
         self.send_response(int({"go": 200 if login == self.server.login else 401, "moved": 302}.get(folder, folder)))
         self.send_header("Location", self.server.moved_to)
+        self.send_header("Content-Length", "2")
         self.end_headers()
-        self.wfile.write(b"Go")
+        self.wfile.write(b"G" if "/cut/" in self.path else b"Go")
 
     def do_CONNECT(self) -> None:
         self.send_error(403)
@@ -147,6 +151,7 @@ def test_the_host_of_a_redirect_is_named_when_a_firewall_blocks_it(proxy: Proxy)
     [
         "http://HOST/404,http://HOST/410, http://HOST/200,",
         "http://HOST/500|http://HOST/go|https://blocked.example|http://HOST/200",
+        "http://HOST/200/cut|http://HOST/200",
         "file:///nonexistent,http://HOST/200,off",
     ],
 )
