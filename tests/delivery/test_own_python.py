@@ -26,7 +26,8 @@ def root(debian, tmp_path_factory):
 
 def run(root: Path, *command: str, **variables: str) -> subprocess.CompletedProcess[str]:
     environment = {"PATH": "/usr/sbin:/usr/bin", **variables}
-    return subprocess.run(["chroot", root, *command], env=environment, capture_output=True, text=True, check=False)
+    inside = ["unshare", f"--mount-proc={root}/proc", "chroot", root]
+    return subprocess.run([*inside, *command], env=environment, capture_output=True, text=True, check=False)
 
 
 def test_every_module_and_every_compiled_library_loads(root):

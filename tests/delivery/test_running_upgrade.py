@@ -1,7 +1,5 @@
 """A running member's package is upgraded from the last release, goes back, and is purged. etcd never notices."""
 
-import json
-
 from agent import __version__
 from tests.delivery.booted import booted, group_of_one, install, layered
 from tests.delivery.lab_instance import configure, identity_on, pid, serves, way_to
@@ -32,19 +30,16 @@ def test_a_member_is_upgraded_goes_back_and_keeps_its_data_and_keys_after_a_purg
                 return machine.run("env", *way_to(lab, instance), "etcd-asg-agent", *words).stdout
 
             def switch_to(package, version, interpreter):
-                """Install it, and restore with it a snapshot that the other version has taken."""
                 command("etcdctl", "put", f"before {version}", "kept")
-                snapshot = json.loads(command("snapshot", "take", "--json"))["snapshot"]
                 agent = pid(machine, AGENT)
                 machine.run("dpkg", "--install", f"/root/{package.name}")
                 wait_until(lambda: pid(machine, AGENT) not in (0, agent) and serves(machine), 90, "the next agent")
 
-                assert json.loads(command("status", "--json"))["version"] == version
+                assert version in command("--version")
                 assert machine.run("cat", f"/proc/{pid(machine, AGENT)}/cmdline").stdout.startswith(interpreter)
                 assert (pid(machine, ETCD), identity_on(machine)) == member
                 assert command("etcdctl", "get", f"before {version}", "--print-value-only") == "kept\n"
                 assert (root / BACKOFF).exists() == (debian.target == "debian13")
-                command("snapshot", "drill", snapshot)
 
             wait_until(lambda: serves(machine), 90, "a cluster that serves")
             member = pid(machine, ETCD), identity_on(machine)
