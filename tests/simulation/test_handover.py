@@ -418,3 +418,14 @@ def test_new_instances_begin_no_generation_beside_a_released_cluster(mixed: Mixe
     scenarios.replace_the_lost(sim, within=1)
     sim.run(PROOF)
     assert [*sim.records] == [1]
+
+
+def test_status_counts_released_members_that_no_snapshot_lists(mixed: Mixed) -> None:
+    sim, _ = before(mixed, "release --finish", 1, has_status=True)
+    sim.hang(sim.unmanaged[0].id)
+    sim.reboot(an_instance(sim).id, wipe=True)
+    sim.run(20)
+    for _ in range(3):  # most rounds do not read the handover
+        sim.run(5)
+        voters = sim.agents[an_instance(sim).id].summary().voters
+        assert (voters.answering, voters.present) == (2, 4)

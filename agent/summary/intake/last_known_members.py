@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from agent.model.bucket.generation import Formed, GenerationRecord
+from agent.model.bucket.handover import applying_to
 from agent.model.bucket.member_instance import instance_of
 from agent.model.bucket.snapshot import Manifest
 from agent.model.etcd.cluster import MemberStatus
@@ -78,9 +79,8 @@ def _lists(observed: Observation) -> Iterator[LastKnownMembers]:
     # The newest snapshot that could be restored. It may be of an earlier generation.
     if isinstance(manifest := observed.manifest, Manifest):
         source = f"the snapshot of {timestamp(manifest.name.taken_at)}"
-        yield LastKnownMembers(
-            source, manifest.cluster_id, manifest.end.index, manifest.members, manifest.name.generation
-        )
+        members = _with_unmanaged(manifest.members, observed)
+        yield LastKnownMembers(source, manifest.cluster_id, manifest.end.index, members, manifest.name.generation)
 
     # The last resort lacks every later change of the members, and has no raft index. `formed.json` has the IDs of the
     # first voters, and the record has their peer URLs (`founders`).
@@ -88,4 +88,18 @@ def _lists(observed: Observation) -> Iterator[LastKnownMembers]:
         urls = {name: (url,) for name, url in observed.head.founders.items()}
         voters = tuple(MemberEntry(id_, name, urls.get(name, ())) for id_, name in observed.formed.voters.items())
         source = f"formed.json, which has only the first voters of generation {observed.head.generation}"
-        yield LastKnownMembers(source, observed.formed.cluster_id, 0, voters)
+        yield LastKnownMembers(source, observed.formed.cluster_id, 0, _with_unmanaged(voters, observed))
+
+
+def _with_unmanaged(stored: tuple[MemberEntry, ...], observed: Observation) -> tuple[MemberEntry, ...]:
+    """Add the members of an open handover that a list in the bucket lacks.
+
+    `release` stores a snapshot, and only then adds its members. Until the next snapshot, only the handover names them.
+    """
+    handover = applying_to(known_or(observed.head, None), known_or(observed.handover, None))
+    if handover is None or not handover.is_open:
+        return stored
+
+    lacking = (unmanaged for unmanaged in handover.members if not any(map(unmanaged.matches, stored)))
+    # One without an ID has never been listed by a quorum.
+    return *stored, *(MemberEntry(each.id, each.name, each.peer_urls) for each in lacking if each.id is not None)

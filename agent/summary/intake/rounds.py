@@ -113,7 +113,10 @@ class Roster:
         if isinstance(observed.membership, Membership):
             return self.confirmed(observed.membership, observed.wall, round_, policy)
         # No quorum has answered. A list that a quorum has confirmed earlier is never replaced by an unconfirmed one.
-        if self.confirmed_at is not None or (last := last_known_members(observed)) is None:
+        if self.confirmed_at is not None:
+            return self
+        # Most rounds do not read the handover, and its members must not come and go with them.
+        if (last := last_known_members(replace(observed, handover=round_.memory.bucket.handover))) is None:
             return self
 
         members = tuple(_known(member, round_.memory, policy) for member in last.members)

@@ -2,10 +2,14 @@
 
 from dataclasses import replace
 
+import pytest
+
+from agent.model.bucket.handover import Phase
 from agent.model.known import NOT_ASKED
 from agent.summary.intake.last_known_members import last_known_members
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import CLUSTER, TIMEOUT, A, B, C, D, Example
+from tests.kit.examples.handover import OLD, handover, pending, unmanaged
 
 LOST = cluster.a_lost_three(A)
 NO_BUCKET = dict.fromkeys(("head", "formed", "reports", "manifest"), TIMEOUT)
@@ -62,3 +66,10 @@ def test_formed_json_gives_the_addresses_of_the_record() -> None:
 
 def test_an_initial_member_that_never_started_is_named_by_the_record() -> None:
     assert shown(LOST.seeing(own_list=(cluster.entry(A), replace(cluster.entry(B), name=""))))[1] == [A, B]
+
+
+@pytest.mark.parametrize("manifest", [cluster.manifest(members=tuple(map(cluster.entry, (A, B, C)))), None])
+@pytest.mark.parametrize(("phase", "added"), [(Phase.SHARED, ["old1"]), (Phase.TAKEN_OVER, [])])
+def test_a_list_from_before_a_release_gets_the_members_that_it_has_added(manifest, phase, added) -> None:
+    entry = replace(handover(phase), members=(unmanaged(OLD[0]), pending(OLD[1])))
+    assert shown(cluster.all_terminated().seeing(manifest=manifest, handover=entry))[1] == [A, B, C, *added]
