@@ -5,10 +5,15 @@ from datetime import timedelta
 
 import pytest
 
+from agent.decide.lifecycle.hung_instances.launching_hook import NoDecision
+from agent.decide.lifecycle.hung_instances.rule import let_group_replace
 from agent.decide.lifecycle.hung_instances.with_quorum import terminating_members
+from agent.decide.lifecycle.hung_instances.without_quorum import end_deadlock_without_quorum
+from agent.decide.situation import Situation
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.hazards import Refresh, StatusCheck
 from agent.model.bucket.generation import InitialSlot, LeaderView
+from agent.model.bucket.revival import Boot
 from agent.model.decision.actions import (
     AbandonLaunch,
     AddLearner,
@@ -45,6 +50,7 @@ from tests.kit.examples.hung_instances import (
 from tests.kit.examples.kept_volumes import ENDED, VOLUMES, after, first_use, ledger, parked_report, with_two_parked
 from tests.kit.examples.log_archive import SERIES, ending_with, header, replay_of
 from tests.kit.examples.recovery import excluded
+from tests.kit.examples.revivals import revival
 from tests.kit.examples.successors import FIT
 
 RULE = "let-group-replace"
@@ -401,6 +407,81 @@ class TestEmptyInstancesInTheWay:
         example = reporting(example.with_policy(replace_unhealthy=True))
         assert example.decided.rule == RULE
         assert example.remembering(seen_live=frozenset({C})).decided.rule == "make-way-for-volume"
+
+
+def situation_of(example: Example) -> Situation:
+    return Situation(*example.values, example.observed.disk, example.observed.process)
+
+
+def step_of(example: Example) -> NoDecision | tuple[type, str]:
+    """Return why the deadlock gets no decision, or else the type of its action and the reason."""
+    outcome = end_deadlock_without_quorum(situation_of(example))
+    return outcome if isinstance(outcome, NoDecision) else (type(outcome.action), outcome.because)
+
+
+class TestEachCaseWithoutAQuorum:
+    """The cases in their order. Where it can, an example meets a later case too, which must not decide."""
+
+    refresh = settings(refreshes=(Refresh("r"),))
+    no_grace = all_hang().with_policy(hung_grace=None)
+    daily = TWO.with_policy(archive_interval=timedelta(0), snapshot_interval=timedelta(days=1))
+    rebooted = TWO.seeing(
+        revivals=(revival(B, Boot.REBOOT, age_seconds=300),), snapshots=(cluster.a_snapshot(age_seconds=3000),)
+    )
+    empty_in_the_way = TestEmptyInstancesInTheWay.parked
+    serving = (ServingMember(B, SharedSettings(("off",), 2379, "prod", "")),)
+
+    def test_a_hold_stops_the_rule(self) -> None:
+        assert let_group_replace(situation_of(self.no_grace.seeing(hold=HOLD))) is None
+
+    @pytest.mark.parametrize(
+        ("example", "why"),
+        [
+            (no_grace.seeing(serving=serving), NoDecision.CUT_OFF),
+            (empty_in_the_way.seeing(serving=serving), NoDecision.CUT_OFF),
+            (empty_in_the_way.seeing(aws_settings=refresh), NoDecision.DATA_AT_RISK),
+            (empty_in_the_way.seeing(aws_settings=TIMEOUT), NoDecision.FACTS_UNREAD),
+            (empty_in_the_way.remembering(groups_read_at=SINCE), NoDecision.FACTS_UNREAD),
+            (rebooted.with_policy(hung_grace=None), NoDecision.BOOTING),
+            (after(TWO, BOTH), NoDecision.JUST_TRIED),
+        ],
+    )
+    def test_the_later_rules_decide(self, example: Example, why: NoDecision) -> None:
+        assert step_of(example) is why
+
+    cases = {  # noqa: RUF012
+        "no instance hangs": (empty_in_the_way.with_policy(hung_grace=timedelta(0)), LetGroupReplace, "in its way"),
+        "no source": (no_grace.seeing(snapshots=(), manifest=None), AlertOperator, "nothing else to recover from"),
+        "the source is unknown": (no_grace.seeing(manifest=TIMEOUT), Wait, ""),
+        "only a snapshot": (no_grace, BeginTask, ""),
+        "a snapshot that cannot start": (
+            of_nine_mib(2 << 20).with_policy(hung_grace=None),
+            AlertOperator,
+            "the snapshot cannot be restored",
+        ),
+        "no grace": (daily.with_policy(hung_grace=None).seeing(aws_settings=refresh), AlertOperator, "grace is off"),
+        "the group may take more": (daily.seeing(aws_settings=refresh, log_archive=TIMEOUT), AlertOperator, "refresh"),
+        "the group is unknown": (daily.seeing(aws_settings=TIMEOUT), Wait, "hooks and refreshes are"),
+        "the backups are unknown": (daily.seeing(log_archive=TIMEOUT), Wait, "still write to the bucket is"),
+        "the backups are too rare": (daily.remembering(unhealthy_since={}), AlertOperator, "they may still serve"),
+        "the grace runs": (TWO.remembering(unhealthy_since={}), Wait, "in 300 s"),
+        "no backup is overdue": (TestRareBackups.no_archive, Wait, "in 1350 s"),
+        "an instance boots": (rebooted, Wait, "in 60 s"),
+        "an instance may boot": (rebooted.seeing(revivals=TIMEOUT), Wait, "in 220 s"),
+        "the facts are old": (TWO.remembering(groups_read_at=SINCE), Wait, "in 0 s"),
+        "a boot has had its time": (
+            rebooted.remembering(unhealthy_since=dict.fromkeys((B, C), NOW - GRACE - timedelta(seconds=280))),
+            LetGroupReplace,
+            "the grace is over",
+        ),
+        "nothing is left to wait for": (TWO, LetGroupReplace, "the grace is over"),
+    }
+
+    @pytest.mark.parametrize(("example", "action", "words"), cases.values(), ids=cases)
+    def test_the_first_case_decides(self, example: Example, action: type, words: str) -> None:
+        chosen, because = step_of(example)
+        assert chosen is action
+        assert words in because
 
 
 class TestWithAQuorum:

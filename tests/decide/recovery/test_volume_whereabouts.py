@@ -84,6 +84,7 @@ CASES = {
         without_c(replace(instance(C), lifecycle="Terminating:Wait", healthy=False)),
         [f"terminate {C}"],
     ),
+    "stopped in its hook": (without_c(replace(TERMINATING, state=STOPPED)), [f"terminate {C}"]),
     "detached from a stopped instance": (without_c(instance(C, STOPPED), ebs=FREE), LAUNCH),
     "the group is short": (without_c(ebs=FREE, late=False), []),
     "the group stays short": (without_c(ebs=FREE), LAUNCH),
@@ -97,6 +98,7 @@ CASES = {
     "an instance does not finish its boot": (without_c(OLD), [f"repair {E}", f"or {EXCLUDE}"]),
     "it is being mounted": (without_c(NEW, ebs=on(E)), []),
     "it cannot be mounted": (without_c(OLD, ebs=on(E)), [f"repair {E}"]),
+    "on an instance that reports another": (without_c(OLD, ebs=on(E), reports=(EMPTY,)), [f"repair {E}"]),
     "an empty instance": (without_c(OLD, reports=(EMPTY,)), [f"terminate {E}", f"or {EXCLUDE}"]),
     "an emptied volume that its replacement would take again": (
         without_c(OLD, reports=(EMPTY,)).seeing(
@@ -108,11 +110,14 @@ CASES = {
     "an initial member": (without_c(OLD, reports=(replace(EMPTY, seat=InitialSlot.OPEN),)), LAUNCH),
     "an instance that keeps no volume": (without_c(OLD, reports=(replace(EMPTY, volume=None),)), LAUNCH),
     "deleted": (without_c(OLD, ebs=None, reports=(EMPTY,), late=False), [EXCLUDE, "or repair"]),
+    "being deleted": (without_c(ebs=replace(FREE, state=VolumeState.DELETING)), [EXCLUDE, "or repair"]),
+    "missing from one answer": (without_c(ebs=None).remembering(ebs_before={}), []),
     "failed": (without_c(ebs=replace(FREE, state=VolumeState.ERROR)), [EXCLUDE, "or repair"]),
     "without its tags": (without_c(OLD, ebs=replace(FREE, tags={}), reports=(EMPTY,)), ["repair"]),
     "being released": (without_c(NEW, ebs=on(C)), []),
     "not released": (without_c(NEW, ebs=on(C)).remembering(ended_since={C: LONG_AGO}), ["repair"]),
     "outside the fleet": (without_c(ebs=on("i-elsewhere")), ["repair"]),
+    "on an instance that may not be listed yet": (without_c(ebs=on("i-elsewhere"), late=False), []),
     "another instance is stopped": (without_c(replace(in_zone_of(A, E), state=STOPPED)), [f"start {E}", *LAUNCH]),
     "EC2 was never read": (without_c().remembering(fleet=None), []),
 }
@@ -121,6 +126,34 @@ CASES = {
 @pytest.mark.parametrize(("example", "steps"), CASES.values(), ids=CASES)
 def test_the_step_fits_the_place(example: Example, steps: list[str]) -> None:
     assert brief(found(example).advice) == steps
+
+
+PLACES = {
+    "stopped": f"on {C}, which is stopped",
+    "hung in its hook": f"on {C}, which cannot complete its terminating hook",
+    "stopped in its hook": f"on {C}, which cannot complete its terminating hook",
+    "running": f"on {C}, which does not report",
+    "it is being mounted": f"attached to {E}, which does not use it yet",
+    "it cannot be mounted": f"attached to {E}, which does not use it yet",
+    "outside the fleet": "still attached to i-elsewhere",
+    "on an instance that may not be listed yet": "not yet released by i-elsewhere",
+    "not released": f"still attached to {C}",
+    "being released": f"not yet released by {C}",
+    "without its tags": "it has lost its tags",
+    "an instance boots": "no instance has it",
+    "an empty instance": "no instance has it",
+    "the group stays short": "no instance has it",
+    "deleted": "deleted",
+    "being deleted": "deleted",
+    "failed": "EC2 reports it as failed",
+    "missing from one answer": "missing from EC2's last answer",
+}
+
+
+@pytest.mark.parametrize(("case", "where"), PLACES.items(), ids=PLACES)
+def test_each_place_is_named(case: str, where: str) -> None:
+    example, _ = CASES[case]
+    assert found(example).places == (f"{VOLUMES[C]} in zone-c ({where})",)
 
 
 @pytest.mark.parametrize(("ebs", "then"), [(None, []), (FREE, ["launch zone-c"])], ids=["deleted", "free"])
