@@ -3,26 +3,12 @@
 A recovery waits until some instance reports each kept volume, because any of them may have the only copy of a write.
 An instance attaches a volume only at its boot, and only in the volume's zone. So this wait may not end by itself.
 
-    the volume is                                       step
-    on a stopped instance                               start that instance
-    on a dead instance that its group is terminating    terminate it: its hook would only time out
-    on a running member that files no report            none: the member may have a quorum that this agent cannot see
-    on another instance that files no report            none while that boots; then repair it
-    attached outside the fleet, or without its tags     repair that
-    free, and an instance boots in its zone             none
-    free, and an empty instance is in its zone          terminate that one: an instance takes a volume only at its boot
-    free otherwise                                      launch one there, unless the group will probably launch one
-    deleted, broken, or missing from two answers        exclude it, once no other volume needs a step
-
 A volume is *missing* if the ledger has it in use in the newest generation, no fresh report names it, and it is not
 excluded. Its *last user* is the instance in its last ledger entry (`entry.instance`).
 A volume is *free* if a new instance could attach it. One that EC2 has not described counts as free unless its last
 user is live and does not report. A volume is *leaving* while a terminating instance still reports it. That has no time
 limit: an agent that was delayed, or has waited for an operator, still hands its volume over. If the group is full, a
 leaving volume gets the same steps as a free one.
-
-`awaited_volumes` has the procedure. `_Search.place_of` finds a volume's row in the table above, and
-`_Search.steps_to_find_instances` chooses among the three rows for a free volume.
 
 No exclusion is advised while a report names a leader: `recover` refuses it, and the quorum may return without a loss.
 """
@@ -121,7 +107,8 @@ def _with_exclusions(saving_steps: Advice, places: Sequence[_Place]) -> Advice:
     # A lost volume is excluded only once no other volume needs a step, and no silent member may still have a quorum.
     lost = [place.entry.volume for place in places if place.is_lost]
     may_have_a_quorum = any(place.is_silent for place in places)
-    if saving_steps or may_have_a_quorum or not lost:
+    only_an_exclusion_helps = bool(lost) and not saving_steps and not may_have_a_quorum
+    if not only_an_exclusion_helps:
         return saving_steps
 
     recycled = repair("restore it from there", only_if="a deleted volume is in the Recycle Bin")
@@ -207,32 +194,48 @@ class _Search:
 
     def place_of(self, entry: VolumeEntry) -> _Place:
         """Return where this missing volume is."""
-        # EC2 has not described it, as after a failed read. That must not look like a deletion, so go by its last user.
         if entry.volume not in self.described:
-            last_user = self.fleet.find(entry.instance)
-            if last_user is not None and last_user.live and last_user.id not in self.reports:
-                return self._on(entry, last_user)
-            return _Place(entry, "no instance has it", is_free=True)
+            return self._undescribed(entry)
 
-        # An omitted volume counts as deleted only if two answers in a row lack it: the advice then gives its data up.
         volume = self.described[entry.volume]
-        previous_answer = self.memory.recovery.ebs_before
-        was_missing_before = entry.volume in previous_answer and previous_answer[entry.volume] is None
-        if volume is None and not was_missing_before:
-            return _Place(entry, "missing from EC2's last answer")
-        if volume is None or volume.state in ENDED_STATES:
+        if volume is None:
+            return self._omitted(entry)
+
+        is_deleted = volume.state in ENDED_STATES
+        if is_deleted:
             return _Place(entry, "deleted", is_lost=True)
-        if volume.state is VolumeState.ERROR:
+
+        has_failed = volume.state is VolumeState.ERROR
+        if has_failed:
             return _Place(entry, "EC2 reports it as failed", is_lost=True)
 
         if volume.attachments:
             return self._attached(entry, volume.attachments[0].instance)
-        if not {CLUSTER_TAG, BUCKET_TAG} <= volume.tags.keys():
+
+        has_lost_its_tags = not {CLUSTER_TAG, BUCKET_TAG} <= volume.tags.keys()
+        if has_lost_its_tags:
             tags = f"the tags {CLUSTER_TAG} and {BUCKET_TAG} of the cluster's other volumes"
             tag = repair(f"give {entry.volume} {tags}, {AS_ADMINISTRATOR}")
             return _Place(entry, "it has lost its tags", tag)
 
         return _Place(entry, "no instance has it", is_free=True)
+
+    def _undescribed(self, entry: VolumeEntry) -> _Place:
+        """Return the place of a volume that EC2 has not described, as after a failed read."""
+        # That must not look like a deletion, so go by its last user.
+        last_user = self.fleet.find(entry.instance)
+        if last_user is not None and last_user.live and last_user.id not in self.reports:
+            return self._on(entry, last_user)
+        return _Place(entry, "no instance has it", is_free=True)
+
+    def _omitted(self, entry: VolumeEntry) -> _Place:
+        """Return the place of a volume that EC2's last answer lacks."""
+        # It counts as deleted only if two answers in a row lack it: the advice then gives its data up.
+        previous_answer = self.memory.recovery.ebs_before
+        is_missing_from_two_answers = entry.volume in previous_answer and previous_answer[entry.volume] is None
+        if is_missing_from_two_answers:
+            return _Place(entry, "deleted", is_lost=True)
+        return _Place(entry, "missing from EC2's last answer")
 
     def _attached(self, entry: VolumeEntry, name: InstanceId) -> _Place:
         """Return the place of a volume that EC2 shows as attached to this instance."""
@@ -244,8 +247,9 @@ class _Search:
         # is stuck only if its instance ended minutes ago (`UNKNOWN_FOR`), or if an instance outside the fleet still has
         # it after `volume_wait`. Until then it counts as free.
         ended_for = self.observed.now - self.memory.ec2.ended_since.get(name, self.observed.now)
-        is_outside_the_fleet = holder is None and name != entry.instance
-        if ended_for >= UNKNOWN_FOR or (is_outside_the_fleet and self._is_overdue):
+        is_stuck_on_an_ended_instance = ended_for >= UNKNOWN_FOR
+        is_stuck_outside_the_fleet = holder is None and name != entry.instance and self._is_overdue
+        if is_stuck_on_an_ended_instance or is_stuck_outside_the_fleet:
             how = f"{AS_ADMINISTRATOR}, and by force only if that instance is terminated"
             detach = repair(f"detach {entry.volume} from {name}, {how}")
             return _Place(entry, f"still attached to {name}", detach)
@@ -253,18 +257,26 @@ class _Search:
 
     def _on(self, entry: VolumeEntry, holder: Instance) -> _Place:
         """Return the place of a volume on a live instance that does not report it."""
+        is_stopped = holder.state not in UP
+
         # Without a quorum no agent completes another's hook, so a dead instance keeps the volume until that times out.
-        is_dead = holder.healthy is False or holder.state not in UP
-        if is_dead and holder.group_terminates:
+        is_dead_in_its_hook = (holder.healthy is False or is_stopped) and holder.group_terminates
+        if is_dead_in_its_hook:
             release = terminate(holder.id, effect=f"that releases {entry.volume}, with its data")
             return _Place(entry, f"on {holder.id}, which cannot complete its terminating hook", release)
-        if holder.state not in UP:
+
+        if is_stopped:
             return _Place(entry, f"on {holder.id}, which is stopped", start(holder.id))
-        # The last user may still run its member, so it gets no step. Any other holder gets the time to boot.
-        if holder.id == entry.instance and holder.id not in self.reports:
+
+        # The last user's member may have a quorum that this agent cannot see, so it gets no step.
+        is_a_silent_member = holder.id == entry.instance and holder.id not in self.reports
+        if is_a_silent_member:
             return _Place(entry, f"on {holder.id}, which does not report", is_silent=True)
-        step = None if self._is_booting(holder) else _repair_boot(holder, entry)
-        return _Place(entry, f"attached to {holder.id}, which does not use it yet", step)
+
+        not_in_use = f"attached to {holder.id}, which does not use it yet"
+        if self._is_booting(holder):
+            return _Place(entry, not_in_use)
+        return _Place(entry, not_in_use, _repair_boot(holder, entry))
 
     def steps_to_find_instances(self, free: Sequence[VolumeEntry], last_users: set[InstanceId]) -> Iterator[Step]:
         """Yield the steps that give each of these volumes an instance in its zone. An instance takes one volume.
@@ -280,20 +292,31 @@ class _Search:
         candidates = [instance for instance in self.fleet.staying_with_agent if instance.id not in with_a_volume]
         candidates.sort(key=lambda instance: not self._may_take(instance))
 
-        # Give each volume a candidate of its own. Without a candidate, an instance must be launched. An empty one must
-        # be replaced. One that may still attach the volume needs no step while it boots, and a repair afterwards.
+        # Give each volume a candidate of its own.
         for entry in free:
             in_zone = (candidate for candidate in candidates if candidate.zone == entry.zone)
             usable = (candidate for candidate in in_zone if self._may_take(candidate) or self._is_empty(candidate))
             instance = next(usable, None)
             candidates = [candidate for candidate in candidates if candidate is not instance]
 
-            if instance is None and (self._is_overdue or not self._group_will_launch):
-                yield launch(entry.zone, f"it takes {entry.volume}. If need be, raise the group's desired capacity")
-            elif instance is not None and self._is_empty(instance):
-                yield terminate(instance.id, effect=f"it has no data, and its replacement takes {entry.volume}")
-            elif instance is not None and not self._is_booting(instance):
-                yield _repair_boot(instance, entry)
+            if step := self._step_for_free(entry, instance):
+                yield step
+
+    def _step_for_free(self, entry: VolumeEntry, candidate: Instance | None) -> Step | None:
+        """Return the step for a free volume, or None if it needs none yet. `candidate` is its instance in its zone."""
+        if candidate is None:
+            a_launch_is_expected = self._group_will_launch and not self._is_overdue
+            if a_launch_is_expected:
+                return None
+            return launch(entry.zone, f"it takes {entry.volume}. If need be, raise the group's desired capacity")
+
+        # An instance takes a volume only at its boot, so one that has booted without it must be replaced.
+        if self._is_empty(candidate):
+            return terminate(candidate.id, effect=f"it has no data, and its replacement takes {entry.volume}")
+
+        if self._is_booting(candidate):
+            return None
+        return _repair_boot(candidate, entry)
 
     def _is_current(self, entry: VolumeEntry) -> bool:
         """Return whether this volume is in use in the newest generation."""

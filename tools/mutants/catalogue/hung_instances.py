@@ -17,7 +17,7 @@ MUTANTS = (
         "instances-that-serve-elsewhere-count-as-hung",
         "The group terminates the members that still have a quorum.",
         VALUES,
-        never("end_deadlock_without_quorum", "serving"),
+        never("end_deadlock_without_quorum", "a_quorum_serves_elsewhere"),
     ),
     Mutant(
         "one-hung-voter-keeps-its-replacement-out",
@@ -29,7 +29,7 @@ MUTANTS = (
         "hung-instances-get-no-grace",
         "Instances that would have woken up are terminated with the only copies of acknowledged writes.",
         VALUES,
-        always("_end_hung_instances", "hung_for >= grace"),
+        never("_end_hung_instances", "grace_still_runs"),
         sets("_check_without_a_quorum", "the_grace_has_passed", "True"),
     ),
     Mutant(

@@ -276,7 +276,7 @@ MUTANTS = (
         "hung-disks-go-for-a-source-that-cannot-start",
         "The last disks are destroyed, although this instance cannot restore the snapshot.",
         "tests/decide/lifecycle/test_hung_instances.py",
-        replaces("_secure_source", "known_or(s.observed.installation, None)", "None"),
+        replaces("_secure_only_snapshot", "known_or(s.observed.installation, None)", "None"),
     ),
     Mutant(
         "the-check-accepts-a-source-that-cannot-start",

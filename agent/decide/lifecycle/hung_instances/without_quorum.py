@@ -6,22 +6,7 @@ instance reports. The *grace* is `autoscaling.hung_grace`, the time for which in
 given up.
 
 Members that are only cut off from this instance look hung too, but they go on storing backups. So a hang is believed
-only once their next backup is overdue. The first row that applies decides:
-
-    in a deadlock                                             action
-    a hold, or an agent elsewhere has a quorum                none
-    no instance is hung: the unhealthy ones have no data      complete the hook at once, unless the group may take more
-    there is nothing to recover from                          alert
-    only a snapshot is left                                   fetch and verify it first
-    `autoscaling.hung_grace` is off                           alert, with the command that ends the deadlock
-    the group may take more                                   alert, with that command
-    it takes over an hour until the next backup is overdue    alert, with that command
-    a fact is unknown, or the grace has not passed            wait
-    the next backup is not overdue yet                        wait
-    an instance that an agent has booted may still report     wait, for at most `LONGEST_WAIT_FOR_BOOTS`
-    otherwise                                                 complete the hook
-
-No alert is raised while such an instance boots (`agent.decide.lifecycle.revival`), because that may end the outage.
+only once their next backup is overdue.
 
 The grace begins when this agent first sees the last hung instance listed as unhealthy. It begins again after a hold,
 and whenever a hung instance writes to the bucket.
@@ -74,6 +59,7 @@ from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.aws.lifecycle import RETAINED
 from agent.model.bucket.catalogue import Reach
 from agent.model.bucket.generation import GenerationRecord, InitialSlot, LeaderView, Report, fresh_reports
+from agent.model.bucket.snapshot import Manifest
 from agent.model.decision import actions
 from agent.model.decision.advice import Step, repair, terminate_hung
 from agent.model.decision.reasons import Blocker, Reason
@@ -133,21 +119,29 @@ class _SourceIsSafe:
 
 
 def end_deadlock_without_quorum(s: Situation) -> actions.Decision | NoDecision:
-    """Return the next step out of a deadlock without a quorum, by the module's table."""
+    """Return the next step out of a deadlock without a quorum. The caller has ruled out a hold."""
     # `without_a_cluster` is false while an election may still explain the missing quorum.
     deadlock = _find_deadlock(s, with_last_known_facts(s)) if s.without_a_cluster else None
     if deadlock is None:
         return NoDecision.NO_DEADLOCK
-    if known_or(s.observed.serving, ()):
+
+    a_quorum_serves_elsewhere = bool(known_or(s.observed.serving, ()))
+    if a_quorum_serves_elsewhere:
         return NoDecision.CUT_OFF
-    if make_way_for_volume(s) is not None:
+
+    this_instance_makes_way = make_way_for_volume(s) is not None
+    if this_instance_makes_way:
         return NoDecision.MAKES_WAY
-    if not deadlock.hung:
+
+    no_instance_hangs = not deadlock.hung
+    if no_instance_hangs:
         return _end_empty_instance(s, deadlock)
 
+    # An instance that an agent has booted (`agent.decide.lifecycle.revival`) may end the outage without an operator.
     outcome = _end_hung_instances(s, deadlock)
     is_alert = isinstance(outcome, actions.Decision) and isinstance(outcome.action, actions.AlertOperator)
-    return NoDecision.BOOTING if is_alert and boots_end_in(s.observed, s.memory) else outcome
+    a_boot_may_spare_the_alert = is_alert and bool(boots_end_in(s.observed, s.memory))
+    return NoDecision.BOOTING if a_boot_may_spare_the_alert else outcome
 
 
 def _end_empty_instance(s: Situation, deadlock: _Deadlock) -> actions.Decision | NoDecision:
@@ -213,7 +207,8 @@ def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision |
 
     # 2. The settings must allow it, and the group must take only the hung instances.
     grace = _grace(s.policy, keeps_volumes=deadlock.keeps_volumes)
-    if not grace:
+    grace_is_off = not grace
+    if grace_is_off:
         return _alert_on_deadlock(deadlock, "autoscaling.hung_grace is off")
 
     choice = what_group_may_take(s, deadlock.fleet, _survivors_at_risk(s, deadlock))
@@ -222,29 +217,55 @@ def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision |
     if isinstance(choice, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the group's health checks, hooks and refreshes are {choice}")
 
-    # 3. Members that are only cut off from here go on storing backups. So the grace must pass without one, and their
-    #    next one must be overdue.
+    # 3. Members that are only cut off from here go on storing backups. So the bucket must be able to show a hang.
     hung_for = silent_for(s, deadlock.hung)
     if isinstance(hung_for, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; whether members still write to the bucket is {hung_for}")
 
-    overdue_in = backup_overdue_in(s)
-    # A wait beyond `LAUNCH_TIMEOUT` is too long for a launch, so an operator has to decide.
-    if overdue_in > LAUNCH_TIMEOUT:
-        why = f"they may still serve, and without the log archive that can take {duration(overdue_in)} to show"
+    backup_wait = backup_overdue_in(s)
+    backups_are_too_rare = backup_wait > LAUNCH_TIMEOUT  # a launch cannot wait that long, so an operator decides
+    if backups_are_too_rare:
+        why = f"they may still serve, and without the log archive that can take {duration(backup_wait)} to show"
         return _alert_on_deadlock(deadlock, why)
 
-    # 4. A reboot may still bring the instances back. If the revivals could not be read, one may be under way.
-    longest_wait = max([grace - hung_for, *backups_due_in(s)]) + LONGEST_WAIT_FOR_BOOTS
+    # 4. Each wait must be over, by the facts of this round.
+    grace_left = grace - hung_for
+    boot_wait = _wait_for_boots(s, grace_left)
+    countdown = _count_down(s, deadlock, max(grace_left, backup_wait, boot_wait))
+
+    grace_still_runs = grace_left > timedelta(0)
+    if grace_still_runs:
+        return countdown
+
+    a_backup_may_still_come = backup_wait > timedelta(0)
+    if a_backup_may_still_come:
+        return countdown
+
+    a_booted_instance_may_still_report = boot_wait > timedelta(0)
+    if a_booted_instance_may_still_report:
+        return countdown
+
+    if not has_fresh_facts(s):
+        return countdown
+    return complete_for_group(s, deadlock.hung, f"{deadlock}; the grace is over: {deadlock.possible_loss}")
+
+
+def _wait_for_boots(s: Situation, grace_left: timedelta) -> timedelta:
+    """Return how much longer a reboot may bring the hung instances back. It is zero or less once none can.
+
+    The wait ends at most `LONGEST_WAIT_FOR_BOOTS` after the grace has passed and the next backup is overdue.
+    """
+    longest_wait = max([grace_left, *backups_due_in(s)]) + LONGEST_WAIT_FOR_BOOTS
+
+    # If the revivals could not be read, one may be under way.
     may_be_booting = "revivals" in s.observed.failed_reads()
-    boot_wait = longest_wait if may_be_booting else min(boots_end_in(s.observed, s.memory), longest_wait)
+    return longest_wait if may_be_booting else min(boots_end_in(s.observed, s.memory), longest_wait)
 
-    backup_is_overdue = not overdue_in
-    if hung_for >= grace and backup_is_overdue and boot_wait <= timedelta(0) and has_fresh_facts(s):
-        return complete_for_group(s, deadlock.hung, f"{deadlock}; the grace is over: {deadlock.possible_loss}")
 
-    seconds_left = max(grace - hung_for, overdue_in, boot_wait).total_seconds()
-    then = f"in {seconds_left:.0f} s {s.me.instance} lets its group terminate {' and '.join(deadlock.hung)}"
+def _count_down(s: Situation, deadlock: _Deadlock, time_left: timedelta) -> actions.Decision:
+    """Wait, and say when the hung instances are given up, and what that costs."""
+    hung = " and ".join(deadlock.hung)
+    then = f"in {time_left.total_seconds():.0f} s {s.me.instance} lets its group terminate {hung}"
     return wait(Blocker.HUNG_INSTANCES, f"{then} (silent, and listed as unhealthy): {deadlock.possible_loss}")
 
 
@@ -273,26 +294,40 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> _SourceIsSafe | actions
     if deadlock.keeps_volumes or deadlock.has_healthy_survivor:
         return _SourceIsSafe()
 
-    # This is a manifest, None if there is no snapshot, or a decision if the snapshot cannot be chosen yet.
     snapshot = snapshot_to_restore(s.observed, deadlock.record)
-    installed = s.observed.etcd_version
-    if snapshot is None and (survivor := best_survivor(deadlock.with_data)):
-        return _alert_on_deadlock(deadlock, f"there is no snapshot, and {survivor.instance} is listed as unhealthy too")
+    if snapshot is None:
+        return _alert_without_snapshot(s, deadlock)
+    if isinstance(snapshot, actions.Decision):  # the snapshot cannot be chosen yet
+        return snapshot
+    return _secure_only_snapshot(s, deadlock, snapshot)
+
+
+def _alert_without_snapshot(s: Situation, deadlock: _Deadlock) -> actions.Decision:
+    """Alert that nothing is sure to outlast the hung instances. A termination is advised only if something may."""
+    unhealthy_survivor = best_survivor(deadlock.with_data)
+    if unhealthy_survivor:
+        why = f"there is no snapshot, and {unhealthy_survivor.instance} is listed as unhealthy too"
+        return _alert_on_deadlock(deadlock, why)
+
     # The log archive may have the writes without any snapshot. But only a replay would verify it, and none can begin
     # while the hung instances may have more. So the operator decides.
-    if snapshot is None and _continues_start(s, deadlock.record):
+    only_the_archive_is_left = _continues_start(s, deadlock.record)
+    if only_the_archive_is_left:
         return _alert_on_deadlock(deadlock, "there is no snapshot, and the log archive alone is not verified")
-    if snapshot is None:
-        save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it destroys the only data"
-        alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))
-        return do(alert, f"{deadlock}; there is nothing else to recover from")
-    if isinstance(snapshot, actions.Decision):
-        return snapshot
 
-    # There is a snapshot. It counts once it is downloaded and verified, and this instance can start on it.
+    save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it destroys the only data"
+    alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))
+    return do(alert, f"{deadlock}; there is nothing else to recover from")
+
+
+def _secure_only_snapshot(s: Situation, deadlock: _Deadlock, snapshot: Manifest) -> _SourceIsSafe | actions.Decision:
+    """Return that the snapshot is a source, once it is downloaded and verified, and this instance can start on it."""
+    installed = s.observed.etcd_version
     if isinstance(installed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the local etcd version is {installed}")
-    if snapshot.sha256 not in s.disk.seeds:  # `seeds` has the digests of the verified snapshots on this disk
+
+    is_verified_on_this_disk = snapshot.sha256 in s.disk.seeds
+    if not is_verified_on_this_disk:
         return fetch_snapshot(s, snapshot)
 
     # A recovery does without the revision bump if the restore tool has none.
