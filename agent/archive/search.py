@@ -31,6 +31,9 @@ MAX_SKIPPED = 8
 SEARCH_PAGE = 100
 """The number of chunks in one page of a listing at a gap."""
 
+STEPS_AHEAD, BISECTIONS_AHEAD = 8, 3
+"""How far `descend` announces its reads. Either gives at most eight headers, which a command reads at once."""
+
 Fits = Callable[[ChunkHeader], bool]
 """A test that holds for all chunks up to some number and for no later one, such as "shipped before noon"."""
 
@@ -103,9 +106,14 @@ def descend(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader:
     low = 0  # the number of a chunk that fits or cannot be read; 0: none has been found
     high = end  # the header of the earliest chunk that is known not to fit
     step = 1
+    expected: list[int] = []  # the chunks that the next few passes may read
     while high.number - low > 1:
         is_stepping = not low and step < end.number
         number = end.number - step if is_stepping else (low + high.number) // 2
+        if number not in expected:
+            expected = _steps(end.number, step) if is_stepping else _middles(low, high.number, BISECTIONS_AHEAD)
+            store.expect(end.generation, expected)
+
         header = store.header(end.generation, number)
         if isinstance(header, ChunkHeader) and not fits(header):
             high = header
@@ -116,6 +124,19 @@ def descend(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader:
         step *= 2
 
     return high
+
+
+def _steps(end: int, step: int) -> list[int]:
+    """Return the chunks that `descend` reads while it steps back from `end`, from this step on."""
+    return [number for doublings in range(STEPS_AHEAD) if (number := end - (step << doublings)) > 0]
+
+
+def _middles(low: int, high: int, bisections: int) -> list[int]:
+    """Return each chunk between these two that so many bisections may read."""
+    if not bisections or high - low <= 1:
+        return []
+    middle = (low + high) // 2
+    return [middle, *_middles(low, middle, bisections - 1), *_middles(middle, high, bisections - 1)]
 
 
 def last_or_oldest(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader | int:

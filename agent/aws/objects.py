@@ -64,6 +64,8 @@ class Objects:
         # The keys whose last read got a 404. `confirming_absence` lists such a key before it reads it. The set only
         # chooses which request comes first, so an outdated or missing key costs a request, and changes no answer.
         self._not_found: set[str] = set()
+        # What `once` has read, by key. None: it reads each time, as a process must that watches for lost objects.
+        self.remembered: dict[str, object] | None = None
 
     @property
     def url(self) -> str:
@@ -163,6 +165,19 @@ class Objects:
         """Return the parsed object, or None if S3 confirms that it does not exist."""
         answer = self.get(key)
         return None if answer is None else self.parsed(key, answer["Body"], parse)
+
+    def once[T, Other](self, key: str, kind: type[T], read: Callable[[], T | Other]) -> T | Other:
+        """Return the result of `read`, for an object that is never overwritten, or else the `remembered` result.
+
+        Only a result of the type `kind` is remembered: a missing or archived object may yet become readable.
+        """
+        if self.remembered is None:
+            return read()
+        if isinstance(known := self.remembered.get(key), kind):
+            return known
+        if isinstance(result := read(), kind):
+            self.remembered[key] = result
+        return result
 
     def in_parallel[Key, T](self, read: Callable[[Key], T], keys: Sequence[Key]) -> list[T]:
         """Return the result of each read, in the order of the keys. Raise the error of the first that failed."""

@@ -24,7 +24,7 @@ from agent.bucket import chunk_format, snapshot_archive
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.log_archive import Chunk, ChunkHeader, ListedChunk
 from agent.model.etcd.members import Damaged, Missing
-from agent.model.faults import CallError, Refused
+from agent.model.faults import CallError, Refused, try_read
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.limits import CHUNK, KIB
@@ -91,7 +91,14 @@ class S3ChunkStore:
         A 404 is confirmed by a listing. `trust_404` saves that request, so None may then be wrong.
         """
         fetch = partial(self._stored, generation, number, chunk_format.HEADER_BYTES, trust_404=trust_404)
-        return self._read(generation, number, fetch, chunk_format.decode_header)
+        read = partial(self._read, generation, number, fetch, chunk_format.decode_header)
+        return self._objects.once(chunk_key(generation, number), ChunkHeader, read)
+
+    def expect(self, generation: GenerationNumber, numbers: Sequence[int]) -> None:
+        """Read these headers in parallel, if they are remembered. `header` meets any failure again, if it matters."""
+        if self._objects.remembered is not None:
+            read = partial(self.header, generation, trust_404=True)
+            self._objects.in_parallel(lambda number: try_read(partial(read, number)), numbers)
 
     def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived]:
         """Yield these chunks in order, verified. The caller expects each to exist, so a missing one is Damaged."""
@@ -171,25 +178,6 @@ class S3ChunkStore:
 
     def delete(self, generation: GenerationNumber, numbers: Sequence[int]) -> None:
         self._objects.delete_all([chunk_key(generation, number) for number in numbers])
-
-
-class RememberingChunkStore(S3ChunkStore):
-    """Reads each intact header only once. That is safe because a chunk is never overwritten.
-
-    It is for the command `give-back`, whose many searches of the archive all begin with the same chunks.
-    """
-
-    def __init__(self, objects: Objects) -> None:
-        super().__init__(objects)
-        self._headers: dict[tuple[GenerationNumber, int], ChunkHeader] = {}
-
-    def header(
-        self, generation: GenerationNumber, number: int, *, trust_404: bool = False
-    ) -> ChunkHeader | Damaged | Archived | None:
-        answer = self._headers.get((generation, number)) or super().header(generation, number, trust_404=trust_404)
-        if isinstance(answer, ChunkHeader):
-            self._headers[generation, number] = answer
-        return answer
 
 
 def _read_ahead[Item, Result](read: Callable[[Item], Result], items: Iterable[Item], most: int) -> Generator[Result]:

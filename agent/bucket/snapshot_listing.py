@@ -9,10 +9,10 @@ a history that a rollback has abandoned.
 - IAM: s3:ListBucket, s3:GetObject, s3:PutObject, and s3:DeleteObject below `snapshots/`.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 
 from agent.aws.errors import AlreadyExists
 from agent.aws.objects import Objects, StoredObject
@@ -20,7 +20,7 @@ from agent.bucket.snapshot_archive import archived
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket import snapshot
 from agent.model.documents import Document, dump
-from agent.model.faults import Unavailable
+from agent.model.faults import Unavailable, try_read
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
 
@@ -79,6 +79,16 @@ def manifest(objects: Objects, name: snapshot.SnapshotName) -> snapshot.Manifest
     Callers take MALFORMED as proof, and mark the snapshot as bad. A proxy's error page must not cause that. So
     `get_from_s3` raises Unavailable(FAILED) for an answer that may not be S3's own.
     """
+    return objects.once(name.manifest_key, snapshot.Manifest, partial(_stored_manifest, objects, name))
+
+
+def readable_manifests(objects: Objects, names: Sequence[snapshot.SnapshotName]) -> list[snapshot.Manifest]:
+    """Read these manifests in parallel. Return those that can be read, in the same order."""
+    answers = objects.in_parallel(lambda name: try_read(partial(manifest, objects, name)), names)
+    return [answer for answer in answers if isinstance(answer, snapshot.Manifest)]
+
+
+def _stored_manifest(objects: Objects, name: snapshot.SnapshotName) -> snapshot.Manifest | None:
     answer = objects.get_from_s3(name.manifest_key)
     stored = None if answer is None else objects.parsed(name.manifest_key, answer["Body"], snapshot.Manifest.from_json)
     if stored is not None and (stored.name, stored.cluster) != (name, objects.cluster):

@@ -20,7 +20,7 @@ latter for multipart uploads too. An import needs s3:GetObject on the source fil
 """
 
 import re
-from collections.abc import Generator, Iterable, Iterator, Mapping
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -193,6 +193,9 @@ class SnapshotStore:
     def listed(self) -> tuple[ListedSnapshot, ...]:
         """Return every snapshot, complete or not."""
         return snapshot_listing.snapshots(self._objects)
+
+    def readable_manifests(self, names: Sequence[SnapshotName]) -> list[Manifest]:
+        return snapshot_listing.readable_manifests(self._objects, names)
 
     def mark_undone(self, name: SnapshotName, by: SnapshotName) -> None:
         """Exclude a snapshot of an abandoned history from recoveries. `by` is a snapshot of the current history."""

@@ -65,18 +65,28 @@ class Wiring:
 
     `counter` counts the calls to AWS and etcd, for the metrics. `region` is for a caller that has already found the
     region, and `aws` for a caller that has its own session, for example to read many clusters in one.
+
+    With `reads_once`, each manifest and each chunk's header is read only once. That suits a command that looks up the
+    past. One that must notice a deletion, as `recover` must that of its source, gets this only in `archive_tasks`.
     """
 
     _retries: type[Retries] = CommandRetries  # a command has no next round, so it also repeats a read that timed out
 
     def __init__(
-        self, settings: Settings, counter: CallCounter | None = None, *, region: str = "", aws: Aws | None = None
+        self,
+        settings: Settings,
+        counter: CallCounter | None = None,
+        *,
+        region: str = "",
+        aws: Aws | None = None,
+        reads_once: bool = False,
     ) -> None:
         self.settings = settings
         self.policy = policy(settings)
         self.clock = SystemClock()  # a stop signal does not cut its sleeps short, so started work can finish
         self._counter = counter or NullCounter()
         self._given_region = region
+        self._reads_once = reads_once
         self._view: Objects | None = None  # the objects that `reading` has put in place of the bucket, such as a copy
         if aws is not None:
             self.aws = aws  # an assignment takes the place of the cached property
@@ -229,7 +239,10 @@ class Wiring:
     @cached_property
     def objects(self) -> Objects:
         """The plain objects below the cluster's prefix. Each client below is for one kind of them."""
-        return self._view or Objects(self.aws, *self._place)
+        objects = self._view or Objects(self.aws, *self._place)
+        if self._reads_once:
+            objects.remembered = {}
+        return objects
 
     @cached_property
     def bucket(self) -> S3Bucket:
@@ -284,6 +297,7 @@ class Wiring:
         # This work gets its own budget of retries. If a failed transfer used up the session's, `recover` might then be
         # unable to release its hold, and to let the cluster write again.
         objects = Objects(self.aws.with_on_call(self._counter.aws_call, new_retries(self._retries)), *self._place)
+        objects.remembered = self.objects.remembered if self._reads_once else {}
         return self._archive_tasks(S3Bucket(objects), SnapshotStore(objects), S3ChunkStore(objects), scratch)
 
     def _archive_tasks(

@@ -102,6 +102,9 @@ class Archive:
     def header(self, _: int, number: int) -> ChunkHeader:
         return self.stored[number - 1].header
 
+    def expect(self, _: int, numbers: list[int]) -> None:
+        pass
+
     def chunks(self, _: int, numbers: range) -> Generator[Chunk]:
         return (self.stored[number - 1] for number in numbers)
 

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from agent.archive.continuation import continuation
 from agent.archive.expiry import expired_chunks
 from agent.archive.search import archive_end, chunk_with, last_chunk, reach_finder
+from agent.aws.objects import PARALLEL_READS
 from agent.cli.give_back.stretches import stretches
 from agent.cli.past.reach import has_no_chunk_between, periods
 from agent.model.bucket.log_archive import ChunkHeader
@@ -156,3 +157,12 @@ def test_give_back_the_list_and_expiry_see_behind_every_gap(store: VersionedStor
     needed = 1 if is_hidden and starts[0] is None else next(filter(None, starts), 1)
     # These chunks are young, so all stay as long as the first one is there.
     assert expired(store, *bases) == ([] if 1 in store.numbers() else sorted(store.numbers(needed - 1)))
+
+
+@pytest.mark.parametrize("number", [1, 77_777, 431_999])
+def test_a_search_of_five_days_waits_for_few_rounds_of_parallel_reads(number: int) -> None:
+    store = VersionedStore(1, 432_000)
+    assert last_chunk(store, store.intact(store.newest), lambda each: each.number <= number).number == number
+    assert len(store.expected) <= 9
+    assert max(map(len, store.expected)) <= PARALLEL_READS
+    assert any(number in numbers for numbers in store.expected)

@@ -34,6 +34,7 @@ class VersionedStore:
     harmed: Mapping[int, Damaged | Archived | None] = field(default_factory=dict)
     crossed: list[int] = field(default_factory=list)  # by each request that crossed any
     requests: int = 0
+    expected: list[Sequence[int]] = field(default_factory=list)  # the headers that a command would read at once
 
     def intact(self, number: int) -> ChunkHeader:
         first = max(each for each in (1, *self.series_starts) if each <= number)
@@ -51,6 +52,9 @@ class VersionedStore:
         self.requests += 1
         assert number >= 1
         return self.harmed.get(number, self.intact(number)) if self.oldest <= number <= self.newest else None
+
+    def expect(self, generation: int, numbers: Sequence[int]) -> None:
+        self.expected.append(numbers)
 
     def listed(self, generation: int, up_to: int | None = None, page_size: int = 1000) -> Iterator[ListedChunk]:
         """To say whether a page is the last, S3 must find one more key than the page holds."""

@@ -14,7 +14,6 @@ from agent.bucket.chunk_store import (
     PARALLEL_READS,
     SMALL_BYTES,
     SMALL_READS,
-    RememberingChunkStore,
     S3ChunkStore,
     chunk_key,
 )
@@ -127,13 +126,29 @@ def test_only_a_large_chunk_or_a_failure_costs_a_second_request(objects: Objects
 
 
 def test_a_header_is_remembered_and_its_absence_is_not(objects: Objects, gateway: Gateway) -> None:
-    store = RememberingChunkStore(objects)
+    objects.remembered = {}
+    store = S3ChunkStore(objects)
     assert store.header(FIRST, 40) is None
     store.put(CHUNK)
     assert store.header(FIRST, 40) == CHUNK.header
     gateway.clear()
     assert store.header(FIRST, 40) == CHUNK.header
     assert gateway.heard == []
+
+
+def test_expected_headers_are_read_ahead_only_if_they_are_remembered(objects: Objects, gateway: Gateway) -> None:
+    store = S3ChunkStore(objects)
+    for number in (1, 2):
+        store.put(numbered(number))
+    gateway.clear()
+    store.expect(FIRST, [1, 2, 3])
+    assert gateway.heard == []
+
+    objects.remembered = {}
+    gateway.spoil(f"GET .*{chunk_key(FIRST, 2)}", 403, s3_error("AccessDenied"))
+    store.expect(FIRST, [1, 2, 3])
+    assert [store.header(FIRST, number).number for number in (1, 2)] == [1, 2]
+    assert [len(gateway.requests(f"GET .*{chunk_key(FIRST, each)}")) for each in (1, 2, 3)] == [1, 2, 1]
 
 
 class LargeChunks:

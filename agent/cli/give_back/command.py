@@ -186,7 +186,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
     check_tls_arguments(parser, args)
     selection = _selection(parser, args)
     settings = load_settings(args, needs=("etcd.quota_backend_bytes",))  # to check that the keys fit into the database
-    clients = Wiring(settings)
+    clients = Wiring(settings, reads_once=True)
 
     # Without a source, the command only lists the deletions that could be undone.
     if selection.namespace is None and args.source is None and args.at is None:

@@ -12,7 +12,6 @@ from itertools import groupby
 from typing import NamedTuple
 
 from agent.archive.search import last_rollback, valid_manifests
-from agent.bucket.chunk_store import RememberingChunkStore
 from agent.cli.give_back.stretches import Stretch, stretches
 from agent.cli.give_back.undone_past import last_revisions
 from agent.cli.past.states import Copy, States
@@ -50,7 +49,6 @@ class Past(States):
 
     def __init__(self, clients: Wiring) -> None:
         super().__init__(clients, warn=console.say)
-        self.chunks = RememberingChunkStore(clients.objects)  # the log archive
         self._warned_of: set[int] = set()  # the generations for which `UNKNOWN_SOURCE` was printed
         self._unknown_rollbacks: set[int] = set()  # and those for which `UNKNOWN_ROLLBACK` was
 

@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from agent.archive.search import last_rollback, valid_manifests
+from agent.archive.search import last_rollback
 from agent.cli.past import clocks
 from agent.cli.past.point_argument import describe_point
 from agent.cli.past.points import Reached, gap_warnings, generation_at, newest_before, oldest_hint, replay_option
@@ -108,7 +108,7 @@ def reach(
         # be the cause. Without a generation, the snapshots of all generations are compared with S3's dates.
         before = newest_before(point, replayer.listed, generation)
         snapshot = f"the newest snapshot up to that point is {before}" if before else oldest_hint(replayer.listed)
-        hints = (*_earliest_after(point, replayer), snapshot)
+        hints = (*_earliest_after(tasks, point, replayer), snapshot)
         clock_warnings += clocks.of_backups(point, tasks.chunks, replayer.listed, generation or FIRST_GENERATION)
         raise Refused("; ".join((str(refused), *hints, *clock_warnings)), refused.unknown.why) from refused
 
@@ -127,12 +127,12 @@ def reach(
     return replay, replace(reached, warnings=(*replay.warnings, *clock_warnings, *reached.warnings))
 
 
-def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterator[str]:
+def _earliest_after(tasks: ArchiveTasks, point: Point, replayer: Replayer[ScratchDatabase]) -> Iterator[str]:
     """Yield a hint with the next point that can be replayed, if this one is before the log archive or in a gap."""
     with suppress(CallError):  # the hint must not replace the refusal that it is for
         names = [snapshot.name for snapshot in replayer.listed if snapshot.sound and not snapshot.archived]
         starts = filter(None, map(replayer.start, replayer.store.generations()))
-        bases = [*valid_manifests(replayer.manifest, names), *starts]
+        bases = [*tasks.store.readable_manifests(names), *starts]
         reachable = periods(replayer.store, bases)
         # Take the first period that does not end before the point. It gives a hint only if it begins after the point.
         if isinstance(point, AtTime):

@@ -144,7 +144,7 @@ def _list(args: argparse.Namespace) -> int:
         installed = EtcdBinary(settings.etcd.binary).version() if may_be_an_instance(settings) else ""
 
     # With --as-of, `backups` is the bucket as it was, with clients that read that state.
-    clients = Wiring(settings)
+    clients = Wiring(settings, reads_once=True)
     if (backups := backups_as_of(clients, args.as_of)) is not None:
         clients = backups.clients
     return show_list(clients.bucket, installed, chunks=clients.chunks, as_json=args.json, of=backups)
@@ -182,7 +182,7 @@ def _take(args: argparse.Namespace) -> int:
     # A point in time needs only the bucket. A snapshot of the present needs a voter: the local one, if this may be an
     # instance.
     if args.at is not None:
-        with replay_with(Wiring(settings), args.at) as replayed:
+        with replay_with(Wiring(settings, reads_once=True), args.at) as replayed:
             return take_at(replayed, as_json=args.json)
     if not may_be_an_instance(settings):
         return take_from_a_voter(Wiring(settings), as_json=args.json)

@@ -82,7 +82,7 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
 
 def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[NamedSnapshot | Point]]:
     """Return the `States` that can open a state, and the state that each selector stands for. Nothing is opened yet."""
-    clients = Wiring(load_settings(args))
+    clients = Wiring(load_settings(args), reads_once=True)
     states = States(clients)
     chosen = [choose(clients, selector) for selector in selectors]
 

@@ -6,8 +6,6 @@ Glacier, and must restore it before it can be read.
 """
 
 from collections.abc import Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from dataclasses import asdict
 from datetime import timedelta
 from typing import Any
@@ -21,15 +19,13 @@ from agent.model.bucket.catalogue import history_order, newest_first, source_sna
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import DATA, MANIFEST, ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.versions import is_newer_minor
-from agent.model.faults import CallError, try_read
+from agent.model.faults import try_read
 from agent.model.known import Unknown
 from agent.model.units import duration, size, timestamp, timestamp_in
 from agent.system.layout import table
 from agent.system.terminal import one_line
 lazy from agent.bucket.client import S3Bucket
 lazy from agent.cli.shared.backups import Backups
-
-PARALLEL_READS = 8
 
 
 def show_list(
@@ -102,16 +98,9 @@ def _changed_at(backups: Backups, name: str) -> str | None:
 
 def _readable_manifests(bucket: S3Bucket, listed: Iterable[ListedSnapshot]) -> dict[SnapshotName, Manifest]:
     """Return the manifests that can be read. The list leaves a failure unmentioned: `snapshot verify` reports it."""
-
-    def read(name: SnapshotName) -> Manifest | None:
-        with suppress(CallError):
-            return bucket.manifest(name)
-        return None
-
     # `committed` means that the snapshot has a manifest.
     names = [snapshot.name for snapshot in listed if snapshot.committed and not snapshot.manifest_archived]
-    with ThreadPoolExecutor(PARALLEL_READS) as pool:
-        return {manifest.name: manifest for manifest in pool.map(read, names) if manifest is not None}
+    return {manifest.name: manifest for manifest in bucket.readable_manifests(names)}
 
 
 def _replayed(manifest: Manifest | None) -> dict[str, object] | None:

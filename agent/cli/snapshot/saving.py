@@ -89,7 +89,7 @@ def _save(args: argparse.Namespace) -> int:
     # 1. Refuse a wrong file name before anything is downloaded.
     target = NewFile(args.file, args.overwrite)
     target.check()
-    clients = Wiring(load_settings(args, as_of=args.as_of))
+    clients = Wiring(load_settings(args, as_of=args.as_of), reads_once=True)
     if (backups := backups_as_of(clients, args.as_of, args.at or args.source)) is not None:
         clients = backups.clients
 

@@ -101,7 +101,7 @@ def _space(args: argparse.Namespace) -> int:
     prefix = key_bytes(args.prefix, args)
 
     settings = load_settings(args, needs=(QUOTA,))
-    clients = Wiring(settings)
+    clients = Wiring(settings, reads_once=True)
     snapshots = Snapshots(clients)
 
     # Choose the snapshot, and the earlier one: by default a day older, or the operator's, or none.

@@ -115,6 +115,7 @@ def test_a_snapshot_stands_in_only_if_certainly_no_chunk_lies_between(desk, minu
         return (ListedChunk(each, 0) for each in reversed(chunks) if each <= up_to)
 
     store = SimpleNamespace(generations=lambda: [1], header=lambda _, number: chunks.get(number), listed=listed)
+    store.expect = lambda *_: None
     store.now = desk.side.clock.wall
     clients = SimpleNamespace(bucket=desk.side.bucket, clock=desk.side.clock, chunks=store)
     assert choose(clients, at(20)) == (NamedSnapshot(str(name)) if stands_in else at(20))

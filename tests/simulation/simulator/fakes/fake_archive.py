@@ -142,6 +142,9 @@ class SimChunks:
             return _archived(found)
         return Damaged(f"chunk {number} is damaged") if found.harm == "header" else found.chunk.header
 
+    def expect(self, generation: int, numbers: Sequence[int]) -> None:
+        pass
+
     def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived]:
         for number in numbers:
             self._read()
