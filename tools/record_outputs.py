@@ -2,35 +2,19 @@
 
 A page asks for an output with `<!-- output: NAME -->` on the line above a `text` block. `NAME, head 3` and
 `NAME, tail 3` keep only those lines. The lab's temporary paths become those of a real instance; nothing else is edited.
-Arguments choose among the `SCENES`.
 """
 
 import re
-import sys
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, replace
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from lab import old_cluster
 from lab.client import Lab
-from lab.spec import LabSpec
 from tests.kit.etcd import versions
-from tests.kit.lab import recovery
-from tests.kit.lab.handover import OLD_TIMING, Scene
 from tests.kit.lab.harness import agent_status, wait_until
-from tests.kit.lab.moves import from_copy, wait_ready
-from tests.kit.lab.named_clusters import succeeded
-from tests.kit.lab.observation import checked_lab
-from tests.kit.lab.production import (
-    credentials_of,
-    example_spec,
-    production_account,
-    wait_healthy,
-    with_a_client,
-)
+from tests.kit.lab.production import credentials_of, production_account, wait_healthy, with_a_client
 from tests.kit.lab.shell import AS_OPERATOR, type_on
-from tests.kit.lab.two_sites import two_sites
 from tests.kit.manual.pages import PAGES, Block
 
 SETTINGS = {"etcd": {"heartbeat_ms": 200, "election_ms": 2000}}
@@ -78,19 +62,13 @@ class Session:
 
 
 @contextmanager
-def group(**features):
-    """Yield the production lab without a client, once its cluster is healthy."""
-    with TemporaryDirectory() as folder, production_account(Path(folder), etcd(), SETTINGS, **features) as lab:
+def cluster():
+    """Yield the healthy production lab with its client, and a session with the operator's policy."""
+    with TemporaryDirectory() as folder, production_account(Path(folder), etcd(), SETTINGS) as lab:
         lab.scale(3)
         wait_healthy(lab)
-        yield lab
-
-
-@contextmanager
-def cluster():
-    """Yield that lab with its client, and a session with the operator's policy."""
-    with group() as lab, with_a_client(lab) as production:
-        yield production, Session(lab, credentials_of(production.operator))
+        with with_a_client(lab) as production:
+            yield production, Session(lab, credentials_of(production.operator))
 
 
 def wait_verdict(lab, health):
@@ -109,7 +87,6 @@ def everyday():
         on.agent("snapshot take")
         yield "snapshot-drill", on.agent("snapshot drill")
         yield "snapshot-list", on.agent("snapshot list")
-        yield "snapshot-save", on.agent("snapshot save backup.db")
         yield "space", on.agent("space")
         yield "status", on.agent("status")
         yield "clusters", on.agent("clusters")
@@ -122,67 +99,7 @@ def everyday():
         yield "history", on.agent("history --since 2h")
 
 
-def recoveries():
-    with cluster() as (production, on):
-        lab = production.lab
-        moment = on.shell("etcd-asg-agent etcdctl put /config/app right >/dev/null; sleep 5; date -u +%FT%TZ").strip()
-        on.shell("sleep 2; etcd-asg-agent etcdctl put /config/app wrong; sleep 3")
-        yield "recover-at", on.agent(f"recover --at {moment} --yes --replace-living-cluster")
-        recovery.wait_recovered(lab, 2)
-        recovery.wait_snapshot(lab, 2)
-        wait_verdict(lab, "healthy")
-        yield "status-recovered", on.agent("status")
-        lab.stop(lab.instance("follower").id)
-        wait_verdict(lab, "degraded")
-        yield "status-degraded", on.shell("sleep 10; etcd-asg-agent status")
-        lab.stop(lab.instance("follower").id)
-        yield "status-no-quorum", on.shell("sleep 30; etcd-asg-agent status")
-
-
-def sites():
-    spec = LabSpec(instances=1, cluster="prod", bucket="acme-etcd", etcd=etcd())
-    with (
-        TemporaryDirectory() as folder,
-        two_sites(Path(folder), spec, cluster="prod-north", instances=1) as both,
-    ):
-        wait_ready(both)
-        Session(both.old).shell("etcd-asg-agent etcdctl put /config/app replicas=3; etcd-asg-agent snapshot take")
-        both.replicator.catch_up()
-        words = (each for each in from_copy(both) if each != "--json")
-        yield "recover-from-copy", succeeded(both.operator.run(*words))
-
-
-def options():
-    with group(kept_volumes=True) as lab:
-        on = Session(lab)
-        yield "volumes-list", on.agent("volumes list")
-        on.agent("tls issue --client app --machine web-1 --out ./app")  # for `tls status` to list
-        yield "tls-status", on.agent("tls status")
-        on.agent("etcdctl role add app")
-        on.agent("etcdctl role grant-permission app --prefix readwrite /app/")
-        on.agent("etcdctl user add app --no-password")
-        on.agent("etcdctl user grant-role app app")
-        on.agent("auth enable --yes")
-        yield "auth-status", on.agent("auth status")
-
-
-def migrations():
-    """The old cluster has no TLS, so the group has none either."""
-    spec = replace(example_spec(etcd()), settings=SETTINGS, hold=old_cluster.HOLD, balancer=False, enforces_iam=False)
-    with TemporaryDirectory() as folder, checked_lab(spec, Path(folder) / "lab") as lab, ExitStack() as stack:
-        on = Session(lab)
-        scene = Scene(lab, etcd(), stack)
-        old_cluster.start(lab, old_cluster.names(3), etcd(), "http", OLD_TIMING)
-        scene.leader()
-        wait_until(lambda: sum(each.agent_listens() for each in lab.instances()) == 3, 120, "three agents")
-        on.agent(f"adopt {' '.join(scene.urls)} --yes")
-        yield "adopt-status", on.agent("adopt status")
-
-
-SCENES = {each.__name__: each for each in (everyday, recoveries, sites, options, migrations)}
-
 if __name__ == "__main__":
-    for scene in sys.argv[1:] or SCENES:
-        printed = dict(SCENES[scene]())
-        for path in PAGES.values():
-            path.write_text(filled(path.read_text(encoding="utf-8"), printed), encoding="utf-8")
+    printed = dict(everyday())
+    for path in PAGES.values():
+        path.write_text(filled(path.read_text(encoding="utf-8"), printed), encoding="utf-8")

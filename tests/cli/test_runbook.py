@@ -75,7 +75,7 @@ def test_every_page_that_a_message_names_can_be_printed(capsys: Capture) -> None
         ("https://git.example/etcd/blob/main/docs/operate.md#etcdnoquorum", "No quorum"),
         ("quorum", "No quorum"),
         ("denied", "S3 or another service has denied a call"),
-        ("when-it-calls-a-human", "When an operator is needed"),
+        ("when-it-calls-a-human", "An alert with many causes"),
         ("http://10.0.0.1:9379/runbook", "Runbook"),
         ("concepts", "Concepts"),
         ("docs/tasks/everyday.md#hold", "Hold"),

@@ -195,13 +195,12 @@ def test_the_released_scrape_configuration_is_the_one_that_the_tests_run(release
     assert block("scrape_configs", page) == block("scrape_configs")
 
 
-@runs("monitoring.md#planned-absence", "remove.md#1-silence-the-alerts")
+@runs("monitoring.md#planned-absence")
 @needs("amtool")
 def test_a_silence_covers_a_planned_absence_of_only_that_cluster(
     blocks: Blocks, timelines: dict[str, Timeline], tmp_path: Path
 ) -> None:
-    silence, before_a_removal = blocks
-    assert before_a_removal.script == silence.script
+    (silence,) = blocks
     only, beside = "the only cluster vanishes", "a cluster vanishes, and then the other's agents"
     environment = {"PATH": os.pathsep.join([str(Path(program("amtool")).parent), os.defpath]), "HOME": str(tmp_path)}
     for incident, job in ((beside, '"prod"'), (only, '"prod|"')):

@@ -20,7 +20,7 @@ from tests.kit.releases import LAST_RELEASE
 pytestmark = pytest.mark.tier("push")  # they need git and its history, and build the site
 
 RENAMED = {
-    "when-it-calls-a-human": "When an operator is needed",
+    "when-it-calls-a-human": "An alert with many causes",
     "when-it-cannot-tell": "An agent cannot read AWS, etcd or its disk",
     "the-authority-has-expired": "The CA expires or is gone",
     "replace-the-ca": "The CA expires or is gone",
