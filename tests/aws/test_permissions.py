@@ -38,7 +38,10 @@ def test_aws_lists_every_action_resource_and_condition_key(scope: Scope) -> None
 
 
 def test_aws_lists_those_of_the_manual_too() -> None:
-    found = [json.loads(each.content) for _, each in tokens() if each.info == "json" and '"Effect"' in each.content]
+    """A block has a whole policy, or one statement."""
+    texts = [each.content for _, each in tokens() if each.info == "json" and '"Effect"' in each.content]
+    blocks = [json.loads(each.replace("KEY_ARN", BY_TAGS.kms_key_id)) for each in texts]
+    found = [each for block in blocks for each in block.get("Statement", [block])]
     assert found
     assert mismatches({"Statement": found}) == []
 
