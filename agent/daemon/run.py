@@ -95,7 +95,8 @@ def _run_loop(process: Process) -> int:
 
     # 3. Run the rounds on this thread, beside the other threads.
     process.notifier.ready("the first round is under way")
-    publisher = Publisher(wiring.publication, wiring.publications, process.clock)
+    publication = partial(wiring.publication, edited_at=process.settings_check.edited_at)
+    publisher = Publisher(publication, wiring.publications, process.clock)
     with threads.running_cluster_threads(process, wiring, publisher):
         rounds.run(
             wiring.clients,

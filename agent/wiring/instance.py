@@ -9,6 +9,7 @@ use up the loop's. That is why some of `Wiring`'s clients of the bucket are over
 
 import os
 import threading
+from datetime import datetime
 from functools import cached_property, partial
 from pathlib import Path
 
@@ -243,7 +244,7 @@ class InstanceWiring(Wiring):
 
     # ---- The published settings
 
-    def publication(self, needs_authorities: bool) -> Publication:
+    def publication(self, needs_authorities: bool, edited_at: datetime | None = None) -> Publication:
         """Return what this agent publishes: its settings, and the certificates of the CAs.
 
         If the CAs' file cannot be read, raise Refused if `needs_authorities` is set, and else leave the CAs out. The
@@ -259,7 +260,7 @@ class InstanceWiring(Wiring):
             authorities = read() if needs_authorities else known_or(try_read(read), "")
 
         written = self.me.instance, __version__, self.clock.wall(), self.me.location
-        return Publication(self._published_values, authorities, *written)
+        return Publication(self._published_values, authorities, *written, edited_at)
 
     @cached_property
     def _published_values(self) -> dict[str, object]:

@@ -118,7 +118,7 @@ def test_a_viewer_can_write_the_post_mortem(make_production: MakeProduction, tmp
     # Each event, with its cause
     for name in first:
         assert screen.count(f"{name} now runs etcd {pinned('3.6')} in place of {pinned('3.5')}\n") == 1
-    assert screen.count("now runs changed settings: snapshots.keep_daily\n") == 1
+    assert screen.count("now runs changed settings: snapshots.keep_daily") == 1
     assert f"began to terminate {unhealthy}: it failed a custom health check" in screen
     assert re.search(rf"generation 2 was created by `recover` \(.*a bad deploy\), .*asked for {moment}", screen)
     for name in terminated:

@@ -4,7 +4,9 @@ The running agent never applies the result. Only the summary learns it.
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from pathlib import Path
 
 from agent.settings.loading import optional_file
@@ -21,8 +23,12 @@ class SettingsCheck:
     path: Path
     load: Callable[[], Settings]
     """Loads the settings as at the start, with the same environment and flags."""
+    edited_at: datetime | None = field(init=False)  # when the loaded files were last written; None: unknown
     _stamps: object = field(default=None, init=False)  # the files' `_stamp`s at the last comparison
     _found: SettingsFile = field(default=SettingsFile(), init=False)  # the result of that comparison
+
+    def __post_init__(self) -> None:
+        self.edited_at = max(filter(None, map(_written_at, (self.path, optional_file(self.path)))), default=None)
 
     def look(self) -> SettingsFile:
         """Return how the files differ from the loaded settings. While they are unchanged, this reads no file."""
@@ -51,6 +57,13 @@ def _stamp(path: Path) -> object:
     except OSError as error:
         return error.errno
     return found.st_ino, found.st_size, found.st_ctime_ns
+
+
+def _written_at(path: Path) -> datetime | None:
+    # Unlike the time of the last modification, this one is not carried over by a copy or a rename of an older file.
+    with suppress(OSError):
+        return datetime.fromtimestamp(path.stat().st_ctime, UTC)
+    return None
 
 
 def _is_stream(path: Path) -> bool:

@@ -22,6 +22,7 @@ class Publication:
     agent_version: str
     written_at: datetime
     location: Location | None = None  # of the instance
+    edited_at: datetime | None = None  # when the instance's settings were last written to its files; None: unknown
 
     def says_the_same(self, other: Publication) -> bool:
         """Return whether both have the same content, whichever agent wrote them, and when."""
@@ -35,6 +36,7 @@ class Publication:
             settings=dict(self.values),
             authorities=self.authorities,
             **location_field(self.location),
+            **({} if self.edited_at is None else {"edited_at": self.edited_at.isoformat()}),
         )
 
     @classmethod
@@ -47,4 +49,5 @@ class Publication:
             values=doc.mapping("settings"),
             authorities=doc.text("authorities"),
             location=Location.within(doc),
+            edited_at=None if doc.lacks("edited_at") else doc.time("edited_at"),
         )

@@ -1,6 +1,7 @@
 """What the agent finds when its settings files change while it runs."""
 
 import os
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from unittest.mock import Mock
@@ -27,6 +28,13 @@ def check(tmp_path: Path) -> SettingsCheck:
 def test_an_unchanged_file_is_not_read_again(check: SettingsCheck) -> None:
     check.look()
     assert check.load.call_count == 1
+
+
+def test_the_time_of_the_loaded_files_stays_after_an_edit(check: SettingsCheck) -> None:
+    written_at = datetime.fromtimestamp(check.path.stat().st_ctime, UTC)
+    optional_file(check.path).write_text("[etcd]\nelection_ms = 2000\n")
+    check.look()
+    assert check.edited_at == written_at
 
 
 def test_only_values_that_a_restart_would_change_count(check: SettingsCheck) -> None:
