@@ -118,7 +118,7 @@ def set_up_process(settings_path: Path, load_settings: Callable[[], Settings], c
     data_root = settings.etcd.data_root
     # The history that an earlier run has left. It affects no decision, so an unreadable file counts as empty.
     earlier_changes = known_or(history_file.read(data_root), ())
-    summariser = Summariser(policy(settings), own_state, earlier_changes)
+    summariser = Summariser(policy(settings), own_state, earlier_changes, history_file.read_sign(data_root))
 
     return Process(
         settings=settings,

@@ -28,6 +28,7 @@ from agent.daemon.image_check import ImageCheck
 from agent.daemon.notice_poster import NoticePoster
 from agent.daemon.process import Process
 from agent.daemon.publisher import Publisher
+from agent.daemon.sign_keeper import SignKeeper
 from agent.daemon.summary.clients import SummaryClients, summary_clients
 from agent.daemon.summary.new_client_watch import NewClientWatch
 from agent.daemon.summary.refusal_watch import RefusalWatch
@@ -47,8 +48,10 @@ def start_local_threads(process: Process) -> None:
     """Start the threads that need no AWS. They do not wait for IMDS, because etcd may serve meanwhile."""
     settings = process.settings
     stop = process.stop
+    signs = SignKeeper(settings.etcd.data_root, process.summariser.sign_of_life)
     _start("stop-deadline", stop_deadline.run, stop, SystemClock().sleep, partial(os._exit, 0))
     _start("disk-watch", disk_watch.run, settings.etcd.data_root, process.metrics, stop, log_exception)
+    _start("sign-of-life", signs.run, stop, log_exception)
     _start("readiness", process.readiness.run, stop, partial(running_etcd_address, settings))
 
 

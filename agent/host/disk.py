@@ -4,6 +4,7 @@
     DATA_ROOT/identity.json    the member that the data belongs to
     DATA_ROOT/etcd-version     the etcd version that last ran (`version_note`)
     DATA_ROOT/history.json     the latest changes of the cluster (`history_file`)
+    DATA_ROOT/sign-of-life.json   when the member last served (`history_file`)
     DATA_ROOT/handover-BOOT    the request to detach a kept volume (`kept_volume`)
     DATA_ROOT/quarantine/TIME-gN-WHY/{data,identity.json}, and perhaps a note (`expiring_copies`)
     DATA_ROOT/scratch/seed-checked-SHA256-BOOT.db   a source snapshot; it gets this name once it is verified

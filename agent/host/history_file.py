@@ -1,6 +1,6 @@
-"""The file beside etcd's data that holds the latest changes of the cluster, as this instance's agent saw them.
+"""The files for `history` beside etcd's data: the latest changes that this agent saw, and its member's sign of life.
 
-No decision reads it, so it may be lost or deleted at any time. It stays in place when the data moves to the quarantine.
+No decision reads them, so they may be lost or deleted at any time. They stay when the data moves to the quarantine.
 """
 
 import os
@@ -12,13 +12,15 @@ from agent.model.arrivals import changes_in
 from agent.model.change import MOST_KEPT, Change
 from agent.model.documents import dump, load
 from agent.model.faults import CallError
+from agent.model.host.sign_of_life import SignOfLife
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import DOCUMENT
 from agent.system import bounded_reads, durable_files
 
 NAME = "history.json"
+SIGN_NAME = "sign-of-life.json"
 KEPT = MOST_KEPT
-"""The number of changes that the file keeps."""
+"""The number of changes that the file `NAME` keeps."""
 
 
 def read(root: Path) -> tuple[Change, ...] | Unknown:
@@ -41,6 +43,19 @@ def write(root: Path, changes: Sequence[Change]) -> None:
         durable_files.write(root / NAME, dump(changes=entries))
     except CallError as error:
         raise OSError(str(error)) from error
+
+
+def read_sign(root: Path) -> SignOfLife | None:
+    """Return the last sign of life, or None if there is no valid one."""
+    try:
+        return SignOfLife.from_json(_content(root / SIGN_NAME).decode())
+    except OSError, ValueError:
+        return None
+
+
+def write_sign(root: Path, sign: SignOfLife) -> None:
+    """Replace the last sign of life atomically. Raise CallError."""
+    durable_files.write(root / SIGN_NAME, sign.to_json())
 
 
 def _content(path: Path) -> bytes:

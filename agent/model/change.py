@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
 
-from agent.model.documents import Document
+from agent.model.documents import MAX_UINT64, Document
 from agent.model.limits import clipped
 
 # Subjects of the whole cluster
@@ -33,6 +33,7 @@ IN_THE_RECORD = (GENERATION, REPLAY, UNUSED_DATA)
 # Aspects of an instance
 ETCD = "etcd"  # its etcd was started or stopped, fell silent or answers again
 QUORUM = "quorum"  # its agent lost or regained sight of a quorum
+ABSENCE = "absence"  # it has booted, or its member is back after its agent's start
 ROLE = "role"  # a member joined, left or moved. This subject has the member's ID in place of the instance's
 ETCD_VERSION = "version"  # it runs another version of etcd
 AGENT_VERSION = "agent version"
@@ -93,6 +94,8 @@ class Event(StrEnum):
     NO_QUORUM = "no-quorum"
     QUORUM = "quorum"
     QUORUM_ELSEWHERE = "quorum-elsewhere"  # it still sees none, but another agent does
+    BOOTED = "booted"
+    BACK = "back"  # its etcd was down at its agent's start, and has a leader again. A voter has `Change.absence`
     RUNS = "runs"  # `Change.value` is the new version
     ALERTS = "alerts"  # `Change.value` is the alert's entry in the runbook
     ALERT_ENDED = "alert-ended"
@@ -110,6 +113,28 @@ _TURNS = {turn.value: turn for turn in Turn}
 
 
 @dataclass(frozen=True, slots=True)
+class Absence:
+    """A time in which a voter may have been down. It ends with the change that has it."""
+
+    last_sign: datetime  # when it last served, as far as its disk says
+    down_at: datetime  # when its agent, after its start, found etcd down
+    last_term: int  # its raft term at `last_sign`
+    next_term: int  # and when it had a leader again
+    voters: int  # how many the cluster had
+
+    def to_document(self) -> dict[str, object]:
+        times = {"last_sign": self.last_sign.isoformat(), "down_at": self.down_at.isoformat()}
+        # Another agent's view may have numbers of any size, which would make the whole stored list unreadable.
+        numbers = {"last_term": self.last_term, "next_term": self.next_term, "voters": self.voters}
+        return {**times, **{key: min(max(number, 0), MAX_UINT64) for key, number in numbers.items()}}
+
+    @classmethod
+    def from_document(cls, doc: Document) -> Absence:
+        last_term, next_term, voters = map(doc.integer, ("last_term", "next_term", "voters"))
+        return cls(doc.time("last_sign"), doc.time("down_at"), last_term, next_term, voters)
+
+
+@dataclass(frozen=True, slots=True)
 class Change:
     """One change that an agent saw or made, or that a command made."""
 
@@ -120,6 +145,7 @@ class Change:
     value: str = ""  # the name that the event is about, if the subject lacks it
     former: str = ""  # the name that `value` has replaced
     served_at: datetime | None = None  # with `Event.NO_QUORUM`: when a quorum last answered an agent; None: unknown
+    absence: Absence | None = None  # with `Event.BACK`
 
     @property
     def setback(self) -> Setback | None:
@@ -161,15 +187,17 @@ class Change:
         event, value, former = (clipped(field, VALUE_LENGTH) for field in (self.event, self.value, self.former))
         return replace(self, subject=subject, text=text, event=event, value=value, former=former)
 
-    def to_document(self) -> dict[str, str]:
+    def to_document(self) -> dict[str, object]:
         served_at = "" if self.served_at is None else self.served_at.isoformat()
         optional = {"event": self.event, "value": self.value, "former": self.former, "served_at": served_at}
         given = {key: field for key, field in optional.items() if field}
-        return {"at": self.at.isoformat(), "subject": self.subject, "text": self.text, **given}
+        absence = {} if self.absence is None else {"absence": self.absence.to_document()}
+        return {"at": self.at.isoformat(), "subject": self.subject, "text": self.text, **given, **absence}
 
     @classmethod
     def from_document(cls, doc: Document) -> Change:
         """Return the change in this JSON. Read stored changes with `arrivals.changes_in`, which decodes them first."""
         event, value, former = ("" if doc.lacks(key) else doc.text(key) for key in ("event", "value", "former"))
         served_at = None if doc.lacks("served_at") else doc.time("served_at")
-        return cls(doc.time("at"), doc.text("subject"), doc.text("text"), event, value, former, served_at)
+        absence = None if doc.lacks("absence") else Absence.from_document(doc.within("absence"))
+        return cls(doc.time("at"), doc.text("subject"), doc.text("text"), event, value, former, served_at, absence)

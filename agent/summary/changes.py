@@ -5,7 +5,7 @@ A `Change` has a time, a subject, a text, and an event if code reads it. It come
 - the agent's own round (`made_by`, `reasons_in`, `noticed_in`, `of_settings_file`);
 - an object in the bucket (`of_generation`, `of_handover`);
 - the difference between two consecutive summaries (`between`);
-- a series of summaries (`problem_history.py`, `upgrades.py`).
+- a series of summaries or rounds (`problem_history.py`, `upgrades.py`, `own_absence.py`).
 
 The agents share their changes in their views, so an agent may learn of one event several times. `merged` keeps one
 change for each event, and recognises the copies by their subject, and their event or text.
@@ -97,9 +97,9 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
     return tuple(_without_repeated_errors(kept))
 
 
-def _in_order(change: Change) -> tuple[datetime, str, str, bool]:
-    """Return the sort key. Stored history may also have a copy without `served_at`, which comes second."""
-    return change.at, change.subject, change.text, change.served_at is None
+def _in_order(change: Change) -> tuple[datetime, str, str, bool, bool]:
+    """Return the sort key. An earlier release passes a change on without its newer fields. That copy comes second."""
+    return change.at, change.subject, change.text, change.served_at is None, change.absence is None
 
 
 def _without_repeated_errors(changes: Sequence[Change]) -> Iterator[Change]:
@@ -315,9 +315,8 @@ def shows_a_quorum(change: Change) -> bool:
 
     A silence is such a proof, because it is recorded only while a quorum answers.
     """
-    return (
-        change.subject == LEADER or change.aspect == ROLE or change.event in (Event.QUORUM, Event.ANSWERS, Event.SILENT)
-    )
+    events = (Event.QUORUM, Event.ANSWERS, Event.SILENT, Event.BACK)
+    return change.subject == LEADER or change.aspect == ROLE or change.event in events
 
 
 def shows_no_quorum(change: Change) -> bool:

@@ -23,7 +23,7 @@ from agent.tls.certificate_sets import STATE_DIRECTORY
 from lab.addresses import group_id_of
 from lab.aws.imds.server import Metadata
 from lab.machines import processes
-from lab.machines.volume_units import Devices, Step, VolumeUnits
+from lab.machines.volume_units import Devices, Step, VolumeUnits, date_from_an_earlier_boot
 from lab.spec import IMDS_PORT, REGION, LabSpec
 
 ETCD_PORT = 2379
@@ -92,8 +92,12 @@ class Machine:
     def power_on(self, now: float) -> None:
         """Boot the machine. The agent starts after the boot delay."""
         self.disk.mkdir(parents=True, exist_ok=True)
-        settings = self.booted_with = self.configuration()
-        self.config.write_text(tomli_w.dumps(settings))
+        settings = self.configuration()
+        # As on AWS, an edit of the file outlasts a reboot.
+        if settings != self.booted_with or not self.config.exists():
+            self.config.write_text(tomli_w.dumps(settings))
+        self.booted_with = settings
+        date_from_an_earlier_boot(self.disk)
         self.powered, self.frozen, self.agent_held = True, False, False
         self.start_at = now + self.spec.pace.boot_s
         self.units = None
@@ -119,6 +123,7 @@ class Machine:
         """Erase what the agent keeps on the root volume. The machine must be powered off."""
         assert not self.powered
         shutil.rmtree(self.keys, ignore_errors=True)
+        self.config.unlink(missing_ok=True)
 
     # ---- the agent ----
 

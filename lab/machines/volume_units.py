@@ -11,11 +11,14 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Protocol
 
+from agent.host import history_file
+from agent.model.faults import CallError
 from agent.tls.certificate_sets import current_set
 from lab.aws.ec2.volume_folders import VolumeFolders
 from lab.machines import processes
@@ -27,6 +30,13 @@ INVALID_SETTINGS = 2
 """The exit code after which systemd does not run a command again."""
 STOP_WITHIN_S = 60.0
 """The time that the agent's unit has for a stop. SIGKILL follows."""
+
+
+def date_from_an_earlier_boot(disk: Path) -> None:
+    """Give the disk's sign of life another boot ID than this computer's, which all machines share."""
+    if (sign := history_file.read_sign(disk)) is not None:
+        with suppress(CallError):  # a test may have filled the disk
+            history_file.write_sign(disk, replace(sign, boot_id=secrets.token_hex(16)))
 
 
 class Step(StrEnum):
@@ -140,6 +150,7 @@ class VolumeUnits:
             self.step = Step.ENDED
             return
         # All machines share this computer's boot ID. On AWS, files of an earlier boot carry another one.
+        date_from_an_earlier_boot(disk)
         earlier = secrets.token_hex(16)
         for path in [*disk.glob(f"*{self._boot}*"), *disk.glob(f"scratch/*{self._boot}*")]:
             path.rename(path.with_name(path.name.replace(self._boot, earlier)))

@@ -2,6 +2,8 @@
 
 import json
 import re
+import time
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -22,6 +24,7 @@ from tests.kit.lab.stored_chunks import wait_in_archive
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 OPERATOR = f"arn:aws:iam::{ACCOUNT}:user/operator"
+STOPPED_S = 45
 
 
 def only(changes: list[dict], pattern: str) -> dict:
@@ -61,13 +64,33 @@ def delete_and_give_back(production: Production) -> None:
     assert "2 of 2 keys written" in production.type(f"etcd-asg-agent give-back --prefix=/app/ --at {before} --yes")
 
 
+def stop_all(production: Production) -> tuple[datetime, datetime]:
+    """Reboot the instances one at a time, and then stop all at once. Return from when to when they were stopped."""
+    lab = production.lab
+    names = [each.id for each in lab.instances()]
+    for name in names:
+        lab.reboot(name)
+        wait_until(lambda: f"{name} is back".encode() in stored(lab), WITHIN_S, "its return", 1)  # noqa: B023
+    production.wait_healthy()
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lab.stop, names))
+    stopped_by = datetime.now(UTC)
+    time.sleep(STOPPED_S)
+    started_after = datetime.now(UTC)
+    lab.aws("ec2").start_instances(InstanceIds=names)
+    production.wait_healthy()
+    return stopped_by, started_after
+
+
 def test_a_viewer_reads_the_whole_story_after_all_instances_are_lost(make_production: MakeProduction) -> None:
     production = make_production()
     lab, viewer = production.lab, production.role("viewer")
 
     first, victim = {each.id for each in lab.instances()}, a_follower(lab)
     first_member = identity(victim)["member_id"]
-    break_twice(production, victim)
+    stopped_by, started_after = stop_all(production)
+    break_twice(production, lab.instance(victim.id))
     (successor,) = {each.id for each in lab.instances()} - first
     delete_and_give_back(production)
     last_write_began = datetime.now(UTC)
@@ -102,6 +125,14 @@ def test_a_viewer_reads_the_whole_story_after_all_instances_are_lost(make_produc
     detection = shown["last_recovery"]["phases"][0]
     assert backed_up_at <= datetime.fromisoformat(detection["began"]) <= lost_by
     assert shown["unread"] == []
+
+    # The rolling reboot is no outage. No agent saw the stop, and the second outage is the loss of all instances.
+    recovery.report(production.type("etcd-asg-agent history --brief", by=viewer))
+    stop, _ = shown["outages"]
+    began_after, ended_by = (datetime.fromisoformat(stop[bound]) for bound in ("began_after", "ended_by"))
+    assert began_after < stopped_by < started_after < ended_by < last_write_began
+    assert stop["only_seen_by"] is None
+    assert sum(" has booted" in each["text"] for each in changes) == 6
 
     assert not re.search(rb"/app|tenant-7|s3cr3t|--prefix|--yes", stored(lab))
 

@@ -85,7 +85,10 @@ def test_a_new_peer_port_is_taken_up_by_each_etcd_that_restarts(make_lab: MakeLa
         wait_until(lambda each=each: f"http://{each.address}:2390" in str(member_list(lab)), 15, "the new port")  # type: ignore[misc]
         assert ids(wait_whole(lab, 3)) == before
         assert ports(lab) == ({"2380", "2390"} if number < 3 else {"2390"})
-    power_cut(lab)  # each boots with the lab's own settings again
+    for each in lab.instances():
+        config = each.folder / "config.toml"
+        config.write_text(config.read_text().replace("= 2390", "= 2380"))
+    power_cut(lab)
     wait_until(lambda: ports(lab) == {"2380"}, 60, "the old port")
     assert ids(wait_whole(lab, 3)) == before
     evidence.assert_one_cluster(lab)

@@ -10,7 +10,7 @@ import pytest
 
 from agent.host import history_file
 from agent.host.disk import DataRoot
-from agent.model.change import Change
+from agent.model.change import Absence, Change
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import DOCUMENT
 from agent.system.clock import SystemClock
@@ -29,7 +29,8 @@ def test_the_newest_changes_are_kept_oldest_first(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("fields", [2, 5], ids=["without an event", "with one"])
 def test_the_largest_file_that_is_written_can_be_read(tmp_path: Path, fields: int) -> None:
-    history_file.write(tmp_path, [replace(Change(AT, *["🔥" * 5000] * fields), served_at=AT)] * 200)
+    forged = Absence(AT, AT, -1, 10**99, 10**99)
+    history_file.write(tmp_path, [replace(Change(AT, *["🔥" * 5000] * fields), served_at=AT, absence=forged)] * 200)
     found = history_file.read(tmp_path)
     assert not isinstance(found, Unknown)
     assert (len(found), found[0].text[-1]) == (200, "…")

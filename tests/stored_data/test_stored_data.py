@@ -22,6 +22,7 @@ from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.model.bucket.snapshot import SUFFIXES, Origin
 from agent.model.hold import Hold
+from agent.model.host.sign_of_life import SignOfLife
 from lab.client import Lab
 from lab.etcd import members
 from lab.spec import LabSpec
@@ -42,7 +43,7 @@ each_of_the_releases = pytest.mark.parametrize("release", RELEASES, ids=lambda r
 
 WITHIN_S = 120.0
 
-NOT_YET_RELEASED: set[type] = set()
+NOT_YET_RELEASED: set[type] = {SignOfLife}
 """The documents that only this checkout writes. Empty it once the next release has its fixtures."""
 
 OpenAll = Callable[[Release], list[Opened]]

@@ -109,7 +109,7 @@ def test_a_request_that_is_repeated_has_the_last_error_once() -> None:
 
 def test_each_event_has_the_wording_by_which_it_outlasts_an_agent_of_the_last_release() -> None:
     recorded = changes_of_each_event()
-    assert {change.event for change in recorded} == {*Event, *Turn}
+    assert {change.event for change in recorded} == {*Event, *Turn} - {Event.BOOTED, Event.BACK}, "0.7.0 lacks these"
     passed_on = [Change(change.at, change.subject, change.text).to_document() for change in recorded]
     assert list(changes_in({"changes": passed_on})) == recorded
 

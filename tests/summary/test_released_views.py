@@ -14,8 +14,9 @@ from agent.cli.history import downtime
 from agent.model.bucket.generation import Cause
 from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.recorded_changes import Batch, BatchName
-from agent.model.change import Turn
+from agent.model.change import ABSENCE, Absence, Change, Event, Turn
 from agent.model.etcd.refusals import Flaw, RefusedClient
+from agent.summary.changes import merged
 from agent.summary.problem_history import line
 from agent.summary.problem_kinds import Kind
 from agent.summary.upgrades import Upgrades
@@ -24,7 +25,7 @@ from tests.kit.examples import log_archive, revivals
 from tests.kit.examples.cluster import NOW, A, D, next_record
 from tests.kit.releases import CHECKOUT, LAST_RELEASE
 from tests.summary.events import changes_of_each_event
-from tests.summary.history_exchange import stored_by
+from tests.summary.history_exchange import stored_by, write
 from tests.summary.scene import Scene
 
 pytestmark = pytest.mark.tier("push")  # they need git and its history
@@ -146,6 +147,18 @@ def test_an_outage_and_an_upgrade_show_whichever_release_records_or_passes_them_
         (outage,) = downtime.outages_in([], {}, uploaded(stored))
         assert outage.began_after is None or outage.began_after <= NOW + timedelta(minutes=3)
         assert outage.ended_by >= NOW + timedelta(minutes=5)
+
+
+def test_the_last_release_reads_a_boot_and_its_copy_hides_no_absence(released):
+    scene = Scene()
+    back = Change(NOW, f"{A} {ABSENCE}", "i-a is back", Event.BACK, absence=Absence(NOW, NOW, 5, 6, 3))
+    scene.agents[A].history += (back,)
+    written = write() | stored_by(scene, A)
+
+    read = run(released, "read", written, HISTORY)
+    assert (read["file"], read["upload"]) == ([back.text], [back.text])
+    passed_on = uploaded(run(released, "pass-on", written, HISTORY))
+    assert back in merged((*passed_on, *uploaded(written)))
 
 
 def test_the_last_release_passes_on_and_reads_an_upgrade_and_a_failed_read(released):

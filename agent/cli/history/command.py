@@ -37,7 +37,7 @@ from agent.host import history_file
 from agent.model.aws.departure import Departure
 from agent.model.bucket.generation import GenerationRecord, StoredAt
 from agent.model.bucket.recorded_changes import EXPIRES_AFTER, FOLDER
-from agent.model.change import IN_THE_RECORD, Change
+from agent.model.change import GENERATION, IN_THE_RECORD, Change
 from agent.model.faults import try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import timestamp
@@ -64,6 +64,9 @@ Several agents record one event, at different times. If the first of those chang
 as a new event after `--since`. The earlier changes may also show when an outage began.
 """
 
+AUTOMATIC_CAUSES = ("first", "quorum-lost")
+"""The causes with which the agents create a generation. All others are an operator's command."""
+
 DESCRIPTION = f"""\
 Shows what changed, oldest first, with times in UTC.
 
@@ -73,7 +76,7 @@ such as changes of members, their versions, the leader and the hold, and when
 each problem that degrades the cluster began and ended. And what commands
 changed, with the operator. The Terraform module keeps those for {EXPIRES_AFTER.days} days. They
 are in small objects, of which the newest {USUAL_OBJECTS} are read, or {MOST_OBJECTS} with --since,
---all or more lines.
+--all, --brief or more lines.
 
 From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's
 agent saw, also those that the bucket lacks. Off an instance, the cluster's
@@ -105,6 +108,7 @@ class History:
     outages: list[downtime.Outage] = field(default_factory=list)
     last_recovery: Recovery | None = None
     of_restores: set[Entry] = field(default_factory=set)  # those that a restore's own entry stands for
+    commanded_at: set[datetime] = field(default_factory=set)  # when an operator's command created a generation
     unread: list[tuple[str, Unknown]] = field(default_factory=list)  # what is missing, and why
     any_read: bool = False  # whether any source could be read; otherwise the command fails
     cut_off_at: datetime | None = None  # set if a limit on reading was reached: changes up to then may be missing
@@ -118,6 +122,10 @@ class History:
         # A source counts as read if it gave any entry, or if it is empty and nothing failed.
         if entries or not read:
             self.any_read = True
+
+    def is_outage_or_command(self, entry: Entry) -> bool:
+        is_commanded_generation = entry.subject == GENERATION and entry.at in self.commanded_at
+        return entry.subject == downtime.OUTAGE or entry.source == "command" or is_commanded_generation
 
     def note_cut_off(self, shown_from: datetime | None, *, has_read_most: bool) -> None:
         """Add to `unread` that the oldest batches were not read, unless their changes would not be shown anyway.
@@ -143,6 +151,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--all", action="store_true", help="give every snapshot, restore test and step of a restore its own line"
     )
+    parser.add_argument("--brief", action="store_true", help="show only the outages and the operators' commands")
     add_settings_arguments(parser)
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(command=show_history)
@@ -173,7 +182,7 @@ def show_history(args: argparse.Namespace) -> int:
     wiring = Wiring(load_settings(args))
 
     # 1. Read. Each object with recorded changes takes a request, so the default screen reads fewer of them.
-    wants_more = args.since is not None or args.all or (args.lines or 0) > DEFAULT_LINES
+    wants_more = args.since is not None or args.all or args.brief or (args.lines or 0) > DEFAULT_LINES
     history = _read(wiring, MOST_OBJECTS if wants_more else USUAL_OBJECTS, args.since)
 
     # 2. Make the lines: each event once, with its operator's name (`signed`), and from `--since` on. Of a run of valid
@@ -182,6 +191,8 @@ def show_history(args: argparse.Namespace) -> int:
     entries = merging.signed(merging.once(entries))
     if args.since is not None:
         entries = [entry for entry in entries if entry.at >= args.since]
+    if args.brief:
+        entries = [entry for entry in entries if history.is_outage_or_command(entry)]
     if not args.all:
         entries = timeline.folded(entries)
 
@@ -199,9 +210,9 @@ def show_history(args: argparse.Namespace) -> int:
         outages = [outage for outage in history.outages if shown_from is None or outage.at >= shown_from]
         console.result({**document, "outages": plain(outages), "unread": unread})
     elif history.any_read:
-        _print_table(shown, older_count)
+        _print_table(shown, older_count, "outage or command" if args.brief else "change")
         # If the operator has chosen a range, print the recovery's phases only if the lines reach back to it.
-        if (recovery := history.last_recovery) is not None:
+        if (recovery := history.last_recovery) is not None and not args.brief:
             is_narrowed = args.lines or args.since
             if not is_narrowed or any(entry.at <= recovery.at for entry in shown):
                 _print_phases(recovery)
@@ -212,11 +223,11 @@ def show_history(args: argparse.Namespace) -> int:
     return 0 if history.any_read else EXIT_FAILED
 
 
-def _print_table(entries: Sequence[Entry], older_count: int) -> None:
+def _print_table(entries: Sequence[Entry], older_count: int, sought: str) -> None:
     if older_count:
         console.say(f"Older lines are left out ({older_count}): use -n or --since.")
     rows = [(timestamp(entry.at), entry.text) for entry in entries]
-    console.rows(table([("time", "change"), *rows]) if rows else ["No change is recorded."])
+    console.rows(table([("time", "change"), *rows]) if rows else [f"No {sought} is recorded."])
 
 
 def _print_phases(recovery: Recovery) -> None:
@@ -253,6 +264,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
     # Besides its entries, the source "generations" has given the records, with an Unknown for each unreadable one.
     records = [item for item in futures["generations"].result() if not isinstance(item, Entry)]
     readable = [record for record in records if isinstance(record, GenerationRecord)]
+    history.commanded_at = {record.created_at for record in readable if record.cause.kind not in AUTOMATIC_CAUSES}
     changes = _add_changes(history, on_instances, recorded, readable, has_generations=readable == records)
     _add_losses(history, readable, changes)
     _add_departures(history, departed.result(), readable, changes)

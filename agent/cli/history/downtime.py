@@ -4,7 +4,8 @@ No agent sees the first and the last moment of an outage, so a line states bound
 *sign of life*, a time at which a quorum is known to have answered. It ended before the next one.
 
 An outage ends in one of two ways: the same members regain their quorum, or a new generation forms. The agents' changes
-show the first kind. The records show the second, even if no agent has survived.
+show the first kind: what they saw, or else which voters were down at once (`absences.py`). The records show the second,
+even if no agent has survived.
 """
 
 import math
@@ -12,10 +13,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
+from agent.cli.history.absences import Overlap, overlaps_in
 from agent.cli.history.timeline import Entry, chosen_snapshot_of
 from agent.model.bucket.generation import FIRST_GENERATION, GenerationRecord
 from agent.model.bucket.snapshot import IMPORTED_GENERATION
-from agent.model.change import PROBLEM, Change, Event, Turn
+from agent.model.change import PROBLEM, ROLE, Change, Event, Turn
 from agent.model.etcd.cluster import quorum_of
 from agent.model.units import timestamp
 from agent.summary.changes import memberships_in, shows_a_quorum
@@ -44,7 +46,7 @@ class Outage:
     ended_by: datetime | None  # None: no end is recorded
     lost: str  # which acknowledged writes it has cost, in words
     only_seen_by: tuple[str, ...] | None = None
-    """The members that saw it, if they are a minority. They may merely have been cut off from a quorum that went on."""
+    """The voters that saw it or were certainly down, if they are a minority. A quorum may have gone on without them."""
     restored_into: int | None = None  # the generation, if the outage is only the stop of the `recover` that began it
 
     @property
@@ -56,17 +58,22 @@ class Outage:
 
 @dataclass(slots=True)
 class _Gap:
-    """A time in which agents saw no quorum."""
+    """A time in which agents saw no quorum, or their members were down."""
 
     noticed_at: datetime
     last_sign: datetime | None  # among the changes before it
     served_at: datetime | None = None  # when a quorum last answered, if an agent has recorded that
     witnesses: set[str] = field(default_factory=set)  # the members' instances; a problem's line names none
     ended_by: Change | None = None
+    voters: int | None = None  # how many the cluster had, if an agent has recorded that
 
     @property
     def began_after(self) -> datetime | None:
         return _latest(self.last_sign, self.served_at)
+
+    def is_during(self, overlap: Overlap) -> bool:
+        had_ended = self.ended_by is not None and self.ended_by.at <= overlap.began_after
+        return not had_ended and (self.began_after or self.noticed_at) < overlap.ended_by.at
 
 
 def outages_in(
@@ -76,7 +83,7 @@ def outages_in(
 
     `formed_at` says by generation when S3 stored `formed.json`, and lacks the generations that have not formed.
     """
-    gaps = list(_gaps_in(changes))
+    gaps = _with_absences(list(_gaps_in(changes)), changes)
     signs = [*(change.at for change in changes if shows_a_quorum(change)), *formed_at.values()]
 
     # A generation that never formed has ended no outage. Its successor's line covers that time.
@@ -97,8 +104,24 @@ def outages_in(
             is_only_a_stop = record.provenance.stopped_at is not None and len(attempts) == 1 and bool(outage.length)
             outages.append(replace(outage, restored_into=record.generation) if is_only_a_stop else outage)
 
-    outages += (_without_a_recovery(gap, _size_at(gap.noticed_at, records, changes)) for gap in gaps)
+    outages += (_without_a_recovery(gap, records, changes) for gap in gaps)
     return sorted(outages, key=lambda outage: outage.at)
+
+
+def _with_absences(witnessed: Sequence[_Gap], changes: Sequence[Change]) -> list[_Gap]:
+    """Return the gaps that agents saw, and those that only the voters' absences show, oldest first."""
+    gaps = list(witnessed)
+    for overlap in overlaps_in(changes):
+        gap = next((gap for gap in witnessed if gap.is_during(overlap)), None)
+        if gap is None and overlap.suggests_an_outage:
+            gap = _Gap(overlap.noticed_at, last_sign=None, ended_by=overlap.ended_by)
+            gaps.append(gap)
+        # A voter that was down counts like one that saw no quorum.
+        if gap is not None:
+            gap.witnesses |= overlap.down
+            gap.served_at = _latest(gap.served_at, overlap.began_after)
+            gap.voters = overlap.voters
+    return sorted(gaps, key=lambda gap: gap.noticed_at)
 
 
 def _gaps_in(changes: Sequence[Change]) -> Iterator[_Gap]:
@@ -110,7 +133,7 @@ def _gaps_in(changes: Sequence[Change]) -> Iterator[_Gap]:
     for change in changes:
         if change.event == Event.SILENT:
             silent.add(change.instance)
-        elif change.event in (Event.ANSWERS, Event.QUORUM):
+        elif change.event in (Event.ANSWERS, Event.QUORUM, Event.BACK):
             silent.discard(change.instance)
 
         if _begins_a_gap(change) and change.instance not in silent:
@@ -207,21 +230,27 @@ def _lost_by(record: GenerationRecord) -> str:
     return f"{later_writes}, of {'some time before ' if is_late else ''}{timestamp(saved_at)}"
 
 
-def _size_at(at: datetime, records: Sequence[GenerationRecord], changes: Sequence[Change]) -> int:
-    """Return how many members the cluster had then, as far as its record and the changes since that record show."""
+def _is_proven(gap: _Gap, records: Sequence[GenerationRecord], changes: Sequence[Change]) -> bool:
+    """Return whether the gap's witnesses are a majority of the voters of that time."""
+    at = gap.noticed_at
     record = next((record for record in reversed(records) if record.created_at <= at), None)
-    meanwhile = (change for change in changes if (record is None or record.created_at < change.at) and change.at <= at)
-    return max(0 if record is None else len(record.founders), sum(memberships_in(meanwhile).values()))
+    meanwhile = [change for change in changes if (record is None or record.created_at < change.at) and change.at <= at]
+    last_roles = {change.value: change.event for change in meanwhile if change.aspect == ROLE}
+    learners = {name for name, role in last_roles.items() if role == Event.IS_LEARNER}
+
+    # If no agent has recorded their number, the generation's record and the changes since then show it roughly.
+    joined = {name for name, is_member in memberships_in(meanwhile).items() if is_member} - learners
+    voters = gap.voters or max(0 if record is None else len(record.founders), len(joined))
+    return len(gap.witnesses - learners) >= quorum_of(voters)
 
 
-def _without_a_recovery(gap: _Gap, size: int) -> Outage:
+def _without_a_recovery(gap: _Gap, records: Sequence[GenerationRecord], changes: Sequence[Change]) -> Outage:
     if gap.ended_by is None:
         outage = _outage(gap.noticed_at, gap.began_after, None, "not known yet")
     else:
         outage = _outage(gap.noticed_at, gap.began_after, gap.ended_by.at, "nothing that the members' disks had")
 
-    is_proven = len(gap.witnesses) >= quorum_of(size)
-    return outage if is_proven else replace(outage, only_seen_by=tuple(sorted(gap.witnesses)))
+    return outage if _is_proven(gap, records, changes) else replace(outage, only_seen_by=tuple(sorted(gap.witnesses)))
 
 
 def _outage(noticed_at: datetime, began_after: datetime | None, ended_at: datetime | None, lost: str) -> Outage:
@@ -248,7 +277,7 @@ def entry(outage: Outage, previous: Outage | None = None) -> Entry:
     stopped = "at an unknown time" if began is None else f"some time after {timestamp(began, outage.at)}"
     resumed = "no end is recorded" if ended is None else f"worked again before {timestamp(ended, outage.at)}"
     length = outage.length and f" of at most {outage.length}"
-    doubt = "" if outage.only_seen_by is None else f", unless only {_were(outage.only_seen_by)} cut off"
+    doubt = "" if outage.only_seen_by is None else f", unless only {_were(outage.only_seen_by)} cut off or down"
 
     # Bounds are wider than their outages, so two outages in quick succession may look like one.
     previous_ended = None if previous is None else previous.ended_by

@@ -104,8 +104,12 @@ class Roster:
         return frozenset(member.instance for member in self.members if member.instance and not member.is_unmanaged)
 
     @property
+    def voters(self) -> int:
+        return sum(not member.is_learner for member in self.members)
+
+    @property
     def quorum(self) -> int:
-        return quorum_of(sum(not member.is_learner for member in self.members))
+        return quorum_of(self.voters)
 
     def after(self, round_: Round, policy: Policy) -> Roster:
         """Return the list that a quorum confirmed last, or else the best unconfirmed one."""

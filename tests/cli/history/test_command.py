@@ -213,6 +213,18 @@ def test_an_instance_shows_one_timeline_that_can_be_narrowed(machine: Machine) -
     assert machine.subjects("--since", printed) == [B, "restore test"]
 
 
+def test_brief_shows_only_the_outages_and_the_commands(machine: Machine) -> None:
+    machine.with_an_agent()
+    assert machine.run("--brief")[1] == "No outage or command is recorded.\n"
+
+    assert machine.desk.run("hold", "on", "--why", "a test") == 0
+    machine.with_a_recovery()
+    restored = replace(next_record(), cluster=machine.desk.cluster, generation=3, cause=Cause("operator", {}))
+    assert machine.desk.side.bucket.create_generation(replace(restored, created_at=datetime.now(UTC)))
+    assert "phase" not in machine.run("--brief")[1]
+    assert machine.subjects("--brief") == ["hold", "generation", "outage"]
+
+
 def test_the_phases_follow_unless_their_generation_is_left_out(machine: Machine) -> None:
     assert json.loads(machine.run("--json")[1])["last_recovery"] is None
     machine.with_a_recovery()

@@ -13,7 +13,7 @@ from agent.model.bucket.generation import Cause, GenerationRecord
 from agent.model.change import Change, Event, Turn
 from agent.summary.problem_history import line
 from agent.summary.problem_kinds import Kind
-from tests.kit.examples.cluster import NOW, A, B, C, manifest, next_record, record
+from tests.kit.examples.cluster import NOW, A, B, C, D, manifest, next_record, record
 
 
 def second(number: float) -> datetime:
@@ -107,6 +107,15 @@ def test_only_a_majority_of_witnesses_proves_an_outage() -> None:
 
     joined = [Change(second(-99), f"{name} role", "", Event.IS_VOTER, name) for name in (A, B, C, "i-d", "i-e")]
     assert "unless only i-b and i-c were cut off" in entry(*outages(*joined, *two)).text
+
+
+def test_a_learner_is_no_witness_and_no_voter() -> None:
+    standby = Change(second(-99), "d role", "", Event.IS_LEARNER, D)
+    lost = {name: seen(3, name, Event.NO_QUORUM, 0) for name in (B, C, D)}
+    assert outages(standby, lost[C], lost[D])[0].only_seen_by == (C, D)
+
+    joined = [Change(second(-99), f"{name} role", "", Event.IS_VOTER, name) for name in (A, B, C)]
+    assert outages(*joined, standby, lost[B], lost[C])[0].only_seen_by is None
 
 
 def test_a_new_instance_that_reaches_no_member_proves_no_outage() -> None:

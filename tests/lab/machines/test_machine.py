@@ -62,6 +62,13 @@ def test_settings_can_be_overridden_from_the_next_boot_on(cloud: Lab, machine: I
     assert (raw["etcd"]["client_port"], raw["etcd"]["peer_port"]) == (12379, 2380)
 
 
+def test_an_edit_of_the_settings_outlasts_a_reboot(cloud: Lab, machine: Instance) -> None:
+    file = machine.folder / "config.toml"
+    file.write_text(file.read_text() + "# edited\n")
+    cloud.reboot(machine.id)
+    assert file.read_text().endswith("# edited\n")
+
+
 def test_a_killed_agent_comes_back_and_its_child_lives_on(cloud: Lab, machine: Instance) -> None:
     before = processes_of(machine)
     assert machine.agent_pid is not None
