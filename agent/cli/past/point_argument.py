@@ -27,6 +27,7 @@ FORMS = f"{EXAMPLES}, or a revision such as 812"
 HELP = f"a point in the past: {FORMS}; a time without a zone is local time"
 SELECTOR_HELP = 'a name from `snapshot list`, `latest`, a time such as "10m" or "yesterday 14:00", or a revision'
 HISTORY_HELP = f"{SELECTOR_HELP}; NAME@REVISION reads an earlier revision in a snapshot's history"
+NEWEST_BY_DEFAULT = "(default: the newest state, with the log archive)"  # for a selector: see `newest_state`
 
 YEAR = timedelta(days=365)
 

@@ -7,7 +7,7 @@ A selector is a `NamedSnapshot`, or a `Point`: a time or a revision. There are t
 - Commands that need a stored snapshot, such as `verify` and `space`, use `stored`. There a time or a revision means the
   newest snapshot up to that point.
 
-If a snapshot stands in for a point, standard error says so.
+If a snapshot stands in for a point, standard error says so. `newest_state.py` opens the state for no selector.
 """
 
 from collections.abc import Callable, Iterable, Iterator

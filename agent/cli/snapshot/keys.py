@@ -1,45 +1,55 @@
-"""`etcd-asg-agent snapshot get | export | diff`: prints keys as they were in a snapshot, or at a point in time.
+"""`etcd-asg-agent snapshot get | export | diff`: prints the newest backed-up keys, or those of an earlier state.
 
-The commands read the bucket, and do not touch the cluster. A point that needs a replay of the log archive also needs
-etcd's programs on this machine.
+The commands read the bucket, and do not touch the cluster. A replay of the log archive also needs etcd's programs on
+this machine.
 
-Each verb takes the same steps. `_find` turns the operator's selector into a *state*: a `NamedSnapshot`, or a
-point to replay to (`Point`). `States.keys` downloads or replays that state, and provides a `KeyIndex` of its keys. In a
-message, the index prints as a description of the state.
+`choose` turns the operator's selector into a *state*: a `NamedSnapshot`, or a point to replay to (`Point`). `States`
+downloads or replays that state, or refuses. Without a selector, `newest_state` opens the newest that this machine can
+make. A `KeyIndex` then has its keys, and prints in a message as a description of the state.
 """
 
 import argparse
 import json
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 
 from agent.cli.keys.diff import Difference, Kind, differences
 from agent.cli.keys.download import NamedSnapshot, Snapshots, add_base64_argument, key_bytes, starting_with
 from agent.cli.keys.index import Entry, KeyIndex
 from agent.cli.keys.json_lines import difference_line, pair_line
-from agent.cli.past.point_argument import HISTORY_HELP, SELECTOR_METAVAR, Selector, selector_argument
+from agent.cli.past.newest_state import newest_state
+from agent.cli.past.point_argument import HISTORY_HELP, NEWEST_BY_DEFAULT, SELECTOR_METAVAR, Selector, selector_argument
 from agent.cli.past.states import Copy, States, choose
 from agent.cli.shared import console
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.etcd.key_value import KeyValue, lease_text
 from agent.model.bucket.catalogue import newest_first
-from agent.model.bucket.log_archive import Point
 from agent.model.faults import Refused
 from agent.model.units import counted, duration
 from agent.system import durable_files
 from agent.system.clock import SystemClock
 from agent.system.layout import labelled
 from agent.system.quoting import abridged, quoted
+from agent.system.terminal import one_line
 lazy from agent.wiring.clients import Wiring
 
-_GET = """\
-Prints a key's value and revisions, quoted as for a shell. If the snapshot lacks
+_BY_DEFAULT = """\
+By default it reads the newest state, which `snapshot save` would write. If this
+machine cannot replay the log archive, as without etcd, it reads the newest
+snapshot, and warns on standard error of what that lacks."""
+_GET = f"""\
+Prints a key's value and revisions, quoted as for a shell. If the state lacks
 the key, it says when the key was deleted, as far as compaction has left that,
-and exits with code 1."""
-_EXPORT = """\
+and exits with code 1.
+
+{_BY_DEFAULT}"""
+_EXPORT = f"""\
 Prints one line of JSON for each key, in order. `key_base64` and `value_base64`
 always have the exact bytes. `key` and `value` have them as text, or are null if
-they are not UTF-8."""
+they are not UTF-8.
+
+{_BY_DEFAULT}"""
 _DIFF = """\
 Lists the keys that were added, changed or deleted from snapshot A to snapshot
 B, with their revisions. A key has changed if its value or its lease differs.
@@ -50,20 +60,19 @@ _LISTED = (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
 
 
 def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    get = verbs.add_parser("get", help="print one key of a snapshot", description=_GET)
+    get = verbs.add_parser("get", help="print one key from the backups", description=_GET)
     get.add_argument("key", metavar="KEY", help="the key to print")
     form = get.add_mutually_exclusive_group()
     form.add_argument("--json", action="store_true", help="print JSON, as `export` does")
     form.add_argument("--raw", action="store_true", help="write only the value's bytes, to a file or a pipe")
-    export = verbs.add_parser("export", help="print keys of a snapshot as lines of JSON", description=_EXPORT)
+    export = verbs.add_parser("export", help="print backed-up keys as lines of JSON", description=_EXPORT)
     for verb in (get, export):
         verb.add_argument(
             "--from",
             dest="source",
             type=selector_argument,
-            default="latest",
             metavar=SELECTOR_METAVAR,
-            help=HISTORY_HELP,
+            help=f"{HISTORY_HELP} {NEWEST_BY_DEFAULT}",
         )
 
     export.add_argument("--json", action="store_true", help="print lines of JSON, as without it")
@@ -80,34 +89,46 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
         verb.set_defaults(command=command)
 
 
-def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[NamedSnapshot | Point]]:
-    """Return the `States` that can open a state, and the state that each selector stands for. Nothing is opened yet."""
-    clients = Wiring(load_settings(args), reads_once=True)
-    states = States(clients)
-    chosen = [choose(clients, selector) for selector in selectors]
+@contextmanager
+def _opened(
+    clients: Wiring, states: States, source: Selector | None, wanted: Callable[[bytes], bool]
+) -> Iterator[tuple[Copy, KeyIndex]]:
+    """Provide the state that `--from` names, or else the newest, and an index of its wanted keys."""
+    if source is not None:
+        with states.named(choose(clients, source)) as (copy, revision), copy.index(revision, wanted) as index:
+            yield copy, index
+        return
 
-    # `resolve` raises for a wrong name. Do that now, so that a mistake in the second name costs no download.
-    for state in chosen:
-        if isinstance(state, NamedSnapshot):
-            states.snapshots.resolve(state)
-    return states, chosen
+    # The operator expects the present. So say before any answer, even "not found", if the state may be older.
+    with newest_state(states) as (copy, lack), copy.index(None, wanted) as index:
+        if lack is not None:
+            console.note(f"warning: {index}, {_age(index)}, {lack.describe(index)}: {one_line(lack.why)}")
+        elif not index.is_replayed:  # the cluster is idle, or the log archive is off, or has stopped
+            console.note(f"the bucket has no later writes than its newest snapshot, which is {_age(index)}")
+        yield copy, index
+
+
+def _age(index: KeyIndex) -> str:
+    return f"{duration(SystemClock().wall() - index.as_of)} old"
 
 
 # ---- get -------------------------------------------------------------------------------------------------------------
 
 
 def _get(args: argparse.Namespace) -> int:
-    """Print one key of a snapshot. If it is absent, raise Refused with the reason."""
+    """Print one key. If it is absent, raise Refused with the reason."""
     key = key_bytes(args.key, args)
     raw = console.raw_output() if args.raw else None
     if args.raw and raw is None:
         raise Refused("a terminal would interpret the bytes: redirect --raw to a file or a pipe, or leave it out")
 
-    states, (source,) = _find(args, args.source)
-    with states.named(source) as (copy, revision), copy.index(revision, key.__eq__) as index:
+    clients = Wiring(load_settings(args), reads_once=True)
+    states = States(clients)
+    with _opened(clients, states, args.source, key.__eq__) as (copy, index):
         entry = next(index.entries(), None)  # the index has only this key: its last version, or its deletion
         if entry is None or entry.deleted:
-            raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, copy, index, states.snapshots)}")
+            why = _why_absent(entry, copy, index, states.snapshots, was_named=args.source is not None)
+            raise Refused(f"{abridged(key)} is not in {index}: {why}")
 
         pair = index.read(entry)
         if raw is not None:
@@ -121,10 +142,10 @@ def _get(args: argparse.Namespace) -> int:
     return 0
 
 
-def _why_absent(deletion: Entry | None, copy: Copy, index: KeyIndex, snapshots: Snapshots) -> str:
+def _why_absent(deletion: Entry | None, copy: Copy, index: KeyIndex, snapshots: Snapshots, *, was_named: bool) -> str:
     """Return when the key was deleted, if that is known, and where its last value may be.
 
-    `deletion` is the key's deletion, or None if this state has no trace of the key.
+    `deletion` is the key's deletion, or None if this state has no trace of the key. `was_named`: by `--from`.
     """
     # Deleted after the last compaction: the same history still has the value, one revision earlier. NAME@REVISION
     # reads that from a stored snapshot. A replay has no name, so a bare revision selects it.
@@ -135,9 +156,9 @@ def _why_absent(deletion: Entry | None, copy: Copy, index: KeyIndex, snapshots: 
         selector = deletion.revision - 1 if index.is_replayed else f"{index.name}@{deletion.revision - 1}"
         return f"it was deleted at revision {deletion.revision}; --from {selector} has its last value"
 
-    # Never compacted: the history is complete, so the key can only have been written later. After a stored snapshot,
-    # the log archive may have such a write.
-    later = "" if index.is_replayed else "; for later writes in the log archive, try --from now"
+    # Never compacted: the history is complete, so the key can only have been written later. After a snapshot that
+    # the operator has named, the bucket may have such a write.
+    later = "; for later writes, leave out --from" if was_named and not index.is_replayed else ""
     if not compacted:
         return f"it was never written up to that revision{later}"
 
@@ -162,7 +183,7 @@ def _labelled_fields(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
     ttl = index.lease_ttl(pair.lease)
     granted = "which has expired or was revoked" if ttl is None else f"granted for {ttl} s"
     return {
-        "snapshot": f"{index}, {duration(SystemClock().wall() - index.as_of)} old",
+        "snapshot": f"{index}, {_age(index)}",
         "key": quoted(pair.key),
         "created": f"at revision {pair.create_revision}",
         "written": f"at revision {pair.mod_revision}, as version {pair.version}",
@@ -178,8 +199,8 @@ def _labelled_fields(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
 def _export(args: argparse.Namespace) -> int:
     """Print each key below the prefix as a line of JSON."""
     prefix = key_bytes(args.prefix, args)
-    states, (source,) = _find(args, args.source)
-    with states.keys(source, starting_with(prefix)) as index:
+    clients = Wiring(load_settings(args), reads_once=True)
+    with _opened(clients, States(clients), args.source, starting_with(prefix)) as (_, index):
         count = console.encoded(map(pair_line, index.pairs()))
         console.note(f"{counted(count, 'key')} of {index}")
     return 0
@@ -188,7 +209,15 @@ def _export(args: argparse.Namespace) -> int:
 def _diff(args: argparse.Namespace) -> int:
     """Print each key that was added, changed or deleted between two snapshots, then the counts."""
     wanted = starting_with(key_bytes(args.prefix, args))
-    states, (first_state, second_state) = _find(args, args.first, args.second)
+    clients = Wiring(load_settings(args), reads_once=True)
+    states = States(clients)
+    first_state = choose(clients, args.first)
+    second_state = choose(clients, args.second)
+
+    # `resolve` raises for a wrong name. Do that now, so that a mistake in the second name costs no download.
+    if isinstance(second_state, NamedSnapshot):
+        states.snapshots.resolve(second_state)
+
     counts = Counter[Kind]()
     with states.keys(first_state, wanted) as first, states.keys(second_state, wanted) as second:
         # The second state may have compacted revisions that the first has not reached. If the first is at 100 and the

@@ -11,9 +11,11 @@ from typing import IO
 
 from agent.cli.keys.download import NamedSnapshot
 from agent.cli.keys.index import KeyIndex
+from agent.cli.past.newest_state import Lack, newest_state
 from agent.cli.past.point_argument import (
     HELP,
     METAVAR,
+    NEWEST_BY_DEFAULT,
     SELECTOR_HELP,
     SELECTOR_METAVAR,
     point_argument,
@@ -26,7 +28,6 @@ from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.progress import progress
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot.new_file import NewFile
-from agent.cli.snapshot.newest_state import Lack, newest_state
 from agent.etcd.files import bolt
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.snapshot_digest import TRAILER_BYTES, SnapshotDigest
@@ -66,7 +67,7 @@ def add_verb(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         "save", help="write the newest state, or an earlier one, to a file", description=DESCRIPTION
     )
     save.add_argument("file", type=_file_argument, metavar="FILE", help="the file to create")
-    text = f"{SELECTOR_HELP} (default: the newest state, with the log archive)"
+    text = f"{SELECTOR_HELP} {NEWEST_BY_DEFAULT}"
     source = save.add_mutually_exclusive_group()
     source.add_argument("--from", dest="source", type=selector_argument, metavar=SELECTOR_METAVAR, help=text)
     source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)

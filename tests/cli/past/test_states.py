@@ -213,7 +213,7 @@ def test_keys_are_read_and_given_back_at_a_point_that_only_the_archive_has(keys,
     archive.ship()
 
     assert keys.run("snapshot", "get", "/a/1", "--raw", "--from", str(early), NO_ETCD).out == "early"
-    assert "try --from now" in keys.run("snapshot", "get", "/a/2").err
+    assert "for later writes, leave out --from" in keys.run("snapshot", "get", "/a/2", "--from", "latest").err
     without_etcd = keys.run("snapshot", "export", "--from", then, NO_ETCD)
     assert (without_etcd.code, f"the newest snapshot up to that point is {base.name}" in without_etcd.err) == (1, True)
     diff = keys.run("snapshot", "diff", "latest", then)

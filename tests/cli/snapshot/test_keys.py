@@ -250,7 +250,7 @@ def test_output_that_does_not_fit_is_an_error(keys: KeysRig) -> None:
     keys.snapshot()
     with (
         Path("/dev/full").open("w") as full,
-        keys.start("snapshot", "export", stdout=full, stderr=subprocess.PIPE) as run,
+        keys.start("snapshot", "export", "--from=latest", stdout=full, stderr=subprocess.PIPE) as run,
     ):
         said = run.communicate()[1]
     assert (run.returncode, said) == (1, "etcd-asg-agent: the output is incomplete: No space left on device\n")

@@ -9,6 +9,12 @@ NO_REPLY = "test_a_write_without_a_reply_is_read_back_and_not_sent_again"
 
 MUTANTS = (
     Mutant(
+        "get-hides-what-the-snapshot-lacks",
+        "An operator without etcd takes a value of five minutes ago for the present one.",
+        "test_without_etcd_they_read_the_snapshot_and_warn_of_what_it_lacks",
+        never("_opened", "lack is not None"),
+    ),
+    Mutant(
         "give-back-writes-without-a-condition",
         "A value that a client wrote while the operator was reading is lost.",
         WHILE_ASKED,

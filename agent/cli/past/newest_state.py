@@ -1,7 +1,8 @@
 """Opens the newest state that the bucket has: the newest snapshot, with the log archive replayed to its end.
 
-`snapshot save` runs in scheduled jobs, also on machines without etcd. A snapshot is a better backup than no file. So a
-replay that fails is no error here: the newest snapshot stands in, and a `Lack` says what it misses.
+It is the default of `snapshot save`, `get` and `export`. They also run in scheduled jobs, and on machines without etcd,
+where a snapshot is better than no answer. So a replay that fails is no error here: the newest snapshot stands in, and a
+`Lack` says what it misses.
 """
 
 from collections.abc import Iterator
@@ -71,7 +72,7 @@ def newest_state(states: States) -> Iterator[tuple[Copy, Lack | None]]:
         if copy is None:
             # A young generation may have all its data in the log archive.
             if lack is not None and not newest_first(states.snapshots.listed):
-                raise Refused(f"{lack.why}; and there is no valid snapshot to save instead", UnknownReason.OURS)
+                raise Refused(f"{lack.why}; and there is no valid snapshot to use instead", UnknownReason.OURS)
             copy, _ = stack.enter_context(states.named(NamedSnapshot("latest")))
         yield copy, lack
 
