@@ -28,6 +28,7 @@ from agent.model.faults import CallError, Refused
 from agent.model.units import time_argument
 lazy from agent.archive.replay import Replayer
 lazy from agent.archive.stages import Replay
+lazy from agent.bucket.snapshot_download import InvalidSnapshot
 lazy from agent.host.scratch_database import ScratchDatabase
 lazy from agent.tasks.replay import ArchiveTasks
 lazy from agent.wiring.clients import Wiring
@@ -55,8 +56,13 @@ def replayer_with_progress(tasks: ArchiveTasks) -> Iterator[Replayer[ScratchData
 
         def load(base: Manifest) -> ScratchDatabase:
             nonlocal move_bar
-            with progress("fetching the snapshot", base.size_bytes) as move_bar:
-                return replayer.load(base)
+            try:
+                with progress("fetching the snapshot", base.size_bytes) as move_bar:
+                    return replayer.load(base)
+            except InvalidSnapshot as invalid:
+                # This command marks nothing as bad, so a listing such as that of `recover` calls the snapshot valid.
+                console.note(f"warning: {base.in_words} is NOT VALID, so an older one is tried: {invalid.fault}")
+                raise
 
         yield replace(replayer, load=load, watch=replaying)
 

@@ -48,6 +48,20 @@ def snapshot(rig: ArchiveRig, *words: str) -> int:
     return cli.main(["snapshot", *words, "--config", str(config)])
 
 
+def test_a_replay_names_the_damaged_snapshot_that_it_passes_over(
+    rig: ArchiveRig, capsys: pytest.CaptureFixture[str]
+) -> None:
+    older = rig.begin()
+    put(rig.server.client_url, [f"k{number}" for number in range(30)])
+    damaged = rig.take_damaged()
+    revision = write(rig, "a")
+
+    assert snapshot(rig, "take", "--at", str(revision), "--json") == 0
+    out, err = capsys.readouterr()
+    assert Manifest.from_json(out).replayed.base == older.name
+    assert re.search(f"warning: .*{damaged.name} is NOT VALID, .* damaged", err)
+
+
 def test_a_time_and_a_revision_become_imported_snapshots(rig: ArchiveRig, capsys: pytest.CaptureFixture[str]) -> None:
     base = rig.begin()
     first = write(rig, "a")
