@@ -42,7 +42,9 @@ def snapshots(objects: Objects) -> tuple[snapshot.ListedSnapshot, ...]:
     return tuple(_listed(name, parts, in_archive) for name, parts in sorted(parts_by_name.items()))
 
 
-@lru_cache(256)  # each listing has nearly the same keys
+# Each listing has nearly the same keys, in the same order. So a cache that is smaller than one listing never has a hit.
+# The default retention keeps about 300 keys.
+@lru_cache(1024)
 def _parse_key(key: str) -> tuple[snapshot.SnapshotName, str] | None:
     """Return the snapshot's name and the suffix, or None if the key is not exactly one that an agent writes."""
     for suffix in snapshot.SUFFIXES:
