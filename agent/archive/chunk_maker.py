@@ -150,13 +150,13 @@ class ChunkMaker:
 
         # The generation has no snapshot yet, so begin with its first entry.
         job = self.job
-        start = job.start
+        opening = job.opening
         version = self._version_needed(status.version)
         if job.snapshot is not None and job.snapshot.start is not None:
             first = self._first_entry(job.snapshot, status)
             if not isinstance(first, NotInLog):
                 return None if first is None else self._first_series(first, version, at)
-            start = job.begun
+            opening = job.begun
 
         # Wait for the generation's first snapshot: none is stored, and this agent has begun none. Another agent may
         # still have the first entry, and a series that began here would take that agent's place.
@@ -166,13 +166,13 @@ class ChunkMaker:
         # Begin at the last applied entry instead of the snapshot's if no snapshot can be continued. Do so too if the
         # snapshot is older than `supported_since`: the entries after it may come from etcd 3.4, and hold passwords.
         # A snapshot's name has whole seconds, so the microseconds are dropped for the comparison.
-        if start is None or start.at < self.supported_since.replace(microsecond=0):
+        if opening is None or opening.at < self.supported_since.replace(microsecond=0):
             return self.new_series("it is the generation's first")
 
         # Do the same if a stored snapshot has another minor version, or if the raft log lacks its last entry. A limit
         # of 0 bytes reads only that entry.
-        fits = start == job.begun or minor_of(start.etcd_version) == minor_of(version)
-        committed = self.log.read(start.index, applied_by(status), 0) if fits else NotInLog()
+        fits = opening == job.begun or minor_of(opening.etcd_version) == minor_of(version)
+        committed = self.log.read(opening.index, applied_by(status), 0) if fits else NotInLog()
         if isinstance(committed, NotInLog):
             return self.new_series("it is the generation's first")
         return None if committed is None else self._first_series(committed, version, at)

@@ -41,8 +41,8 @@ def continuation(store: ChunkStore, base: Manifest, end: ChunkHeader, last: Cont
     # If the chunk with that entry is lost, the search returns a number that is only near it. So check that the header
     # can be read, is of the same series, and begins early enough. A lost chunk after `first` shows in the listing.
     header = store.header(end.generation, first)
-    has_start = isinstance(header, ChunkHeader) and header.series == end.series and header.first_index <= next_index
-    is_whole = has_start and _are_listed(store, end, end.number - first + 1)
+    has_entry = isinstance(header, ChunkHeader) and header.series == end.series and header.first_index <= next_index
+    is_whole = has_entry and _are_listed(store, end, end.number - first + 1)
     return Continuation(base.name, first, is_whole)
 
 

@@ -1,18 +1,14 @@
 """Finds the chunks of the log archive that may be deleted. The caller deletes them.
 
-A restore to a point in time starts from a kept snapshot, and replays the chunks after it. So the chunks before the
-oldest such snapshot have expired, and so has the whole archive of an older generation without such a snapshot.
-
-A series *continues* a snapshot if it has the same history, and begins no later than the snapshot's last entry
-(`Series.continues`). The snapshot can then be replayed with that series. Whatever is in doubt is kept:
+A restore to a point in time replays the chunks after a *base*: a snapshot that retention keeps for that (`kept_bases`).
+`ArchiveMap.ends_needed_by` says which series such a replay may read. The chunks before the first that any base needs
+have expired, and so has the whole archive of an older generation without a base. Whatever is in doubt is kept:
 
 - Chunks of a newer generation than the caller's are never touched. The caller's generation keeps its newest chunk.
 - A generation keeps all its chunks while the first is younger than `keep_hourly` hours. They can be replayed on the
   generation's start, even if it has no snapshot, or if its first one proves to be damaged.
-- If a generation has kept snapshots, but no series continues any of them, all its chunks stay.
-- All its chunks also stay if no readable series continues a kept snapshot, but chunks that S3 has archived may do so.
-- Several series can have a snapshot's last entry: if one starts where another ends, or after a rollback. The chunks
-  from that entry on then stay in each of these series that continues the snapshot.
+- If a generation has bases, but no series continues any of them, all its chunks stay.
+- All its chunks also stay if no readable series continues a base, but chunks that S3 has archived may do so.
 
 Expired chunks are listed down to the oldest, although that crosses all of S3's delete markers. A listing that stopped
 at the first gap would leave the chunks before that gap for ever.
@@ -27,8 +23,8 @@ from itertools import groupby, pairwise
 from agent.archive.search import archive_end, chunk_with, series_ends, valid_manifests
 from agent.interfaces import ChunkStore
 from agent.model.aws.archived_objects import Archived
-from agent.model.bucket.log_archive import ChunkHeader, ListedChunk
-from agent.model.bucket.retention import starts_of_replays
+from agent.model.bucket.log_archive import ArchiveMap, ListedChunk
+from agent.model.bucket.retention import kept_bases
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.ids import GenerationNumber
 from agent.model.policy import Policy
@@ -62,21 +58,20 @@ def expired_chunks(
     `listed` are the bucket's snapshots, and `manifest` reads the manifest of one. Yield nothing until `generation` has
     a valid snapshot: before that, a recovery may need an older archive.
     """
-    starts = set(starts_of_replays(listed, policy))  # the kept snapshots on which a replay may start
-    bases = [snapshot for snapshot in listed if snapshot.name in starts]
-    if not any(name.generation == generation for name in starts):
+    base_names = set(kept_bases(listed, policy))
+    if not any(name.generation == generation for name in base_names):
         return
 
     for stored_generation in (stored for stored in store.generations() if stored <= generation):
-        kept = [snapshot for snapshot in bases if snapshot.name.generation == stored_generation]
-        if not kept:
-            chunks = list(store.listed(stored_generation))  # without a kept snapshot, all have expired
-        elif (oldest_needed := _oldest_needed(store, stored_generation, kept, manifest)) == 1:
+        bases = [base for base in listed if base.name in base_names and base.name.generation == stored_generation]
+        if not bases:
+            chunks = list(store.listed(stored_generation))  # without a base, all have expired
+        elif (oldest_needed := _oldest_needed(store, stored_generation, bases, manifest)) == 1:
             continue  # the numbers begin at 1, so every chunk stays
         else:
             chunks = list(store.listed(stored_generation, oldest_needed - 1))
 
-        if _has_recent_start(chunks, policy):
+        if _has_recent_first_chunk(chunks, policy):
             continue
 
         numbers = sorted(chunk.number for chunk in chunks if chunk.age_seconds >= min_age.total_seconds())
@@ -84,7 +79,7 @@ def expired_chunks(
             yield Expired(stored_generation, numbers)
 
 
-def _has_recent_start(chunks: Sequence[ListedChunk], policy: Policy) -> bool:
+def _has_recent_first_chunk(chunks: Sequence[ListedChunk], policy: Policy) -> bool:
     """Return whether the generation's first chunk is among these, and younger than the hourly snapshots may be."""
     kept_for = timedelta(hours=policy.keep_hourly)
     return any(chunk.number == 1 and chunk.age_seconds < kept_for.total_seconds() for chunk in chunks)
@@ -93,7 +88,7 @@ def _has_recent_start(chunks: Sequence[ListedChunk], policy: Policy) -> bool:
 def _oldest_needed(
     store: ChunkStore,
     generation: GenerationNumber,
-    kept: Sequence[ListedSnapshot],
+    bases: Sequence[ListedSnapshot],
     manifest: Callable[[SnapshotName], Manifest | None],
 ) -> int:
     """Return the number of the first chunk that a replay on one of these snapshots may read. In doubt, return 1."""
@@ -101,30 +96,29 @@ def _oldest_needed(
     if end is None or end.header is None:
         return 1
 
-    # Find the last header of each series, newest first. No chunk before the oldest of these series can be read now.
     ends = tuple(series_ends(store, end.header))
-    last_unreadable = ends[-1].series.first_chunk - 1
+    archive = ArchiveMap(ends)
 
-    # Such an unreadable chunk may be damaged, or only archived by S3. Telling which costs a request for each chunk, so
-    # it is done only if needed, and at most once.
+    # No chunk before the oldest of these series can be read now. Such a chunk may be damaged, or only archived by S3.
+    # Telling which costs a request for each chunk, so it is done only if needed, and at most once.
+    last_unreadable = ends[-1].series.first_chunk - 1
     has_archived_series = cache(lambda: last_unreadable > 0 and _has_archived(store, generation, last_unreadable))
 
-    def first_chunk_for(base: Manifest) -> int | None:
-        start = _start_for(store, ends, base)
-        if start is None and has_archived_series():
-            return 1  # the series that S3 has archived may continue this snapshot
-        return start
-
-    # The first needed chunk for each snapshot, without the snapshots that no series continues. Each search costs
-    # requests, so the iterator is lazy: normally the oldest snapshot needs the earliest chunk, and one search suffices.
-    names = sorted(snapshot.name for snapshot in kept)
-    first_chunks = filter(None, map(first_chunk_for, _oldest_first(names, manifest)))
-
-    # A rollback repeats revisions, and a member that differs has wrong ones. The snapshot with the lowest revision may
-    # then not need the earliest chunk, so all snapshots are searched.
+    # Normally the base with the lowest revision needs the earliest chunk, so one search suffices. But a rollback
+    # repeats revisions, and a member that differs has wrong ones.
     spans_a_rollback = len({header.series.rolled_back_at for header in ends}) > 1
-    revisions_mislead = spans_a_rollback or _revision_has_fallen(kept)
-    return min(first_chunks, default=1) if revisions_mislead else next(first_chunks, 1)
+    revisions_mislead = spans_a_rollback or _revision_has_fallen(bases)
+
+    first_chunks: list[int] = []
+    for base in _oldest_first(bases, manifest):
+        if needed := archive.ends_needed_by(base):
+            first_chunks += (chunk_with(store, last, base.raft_index) for last in needed)
+        elif has_archived_series():
+            first_chunks.append(1)  # the series that S3 has archived may continue this base
+        if first_chunks and not revisions_mislead:
+            break
+
+    return min(first_chunks, default=1)
 
 
 def _revision_has_fallen(snapshots: Sequence[ListedSnapshot]) -> bool:
@@ -141,22 +135,11 @@ def _has_archived(store: ChunkStore, generation: GenerationNumber, up_to: int) -
 
 
 def _oldest_first(
-    names: Sequence[SnapshotName], manifest: Callable[[SnapshotName], Manifest | None]
+    snapshots: Sequence[ListedSnapshot], manifest: Callable[[SnapshotName], Manifest | None]
 ) -> Iterator[Manifest]:
-    """Yield the valid manifests by revision, and then by raft index. `names` must be sorted."""
+    """Yield the valid manifests by revision, and then by raft index."""
     # Names are sorted by revision, and then by the time on the clock of the instance that took the snapshot. That clock
     # may be wrong, so the raft index orders the snapshots of one revision instead.
+    names = sorted(snapshot.name for snapshot in snapshots)
     for _, same_revision in groupby(names, key=lambda name: name.revision):
         yield from sorted(valid_manifests(manifest, same_revision), key=lambda base: base.raft_index)
-
-
-def _start_for(store: ChunkStore, ends: Sequence[ChunkHeader], base: Manifest) -> int | None:
-    """Return the number of the first chunk that a replay on this snapshot may read. None if no series continues it.
-
-    `ends` has the last header of each series, newest first.
-    """
-    continuing = [header for header in ends if header.series.continues(base)]
-    # The newest of these series always counts, even if the snapshot is ahead of it, as when shipping lags. Only its
-    # last chunk is needed then. An older series counts only if it reaches the snapshot's last entry.
-    older = [header for header in continuing[1:] if header.end.index >= base.raft_index]
-    return min((chunk_with(store, end, base.raft_index) for end in (*continuing[:1], *older)), default=None)

@@ -1,9 +1,8 @@
 """Replays the log archive on a snapshot: to the archive's end for a recovery, or to a point in time for a command.
 
-`Replayer` chooses the snapshot. It needs one that a series of chunks *continues*: the series has the same history, and
-begins no later than the snapshot's last entry. If the newest such snapshot is unusable, it tries older ones. The
-last one that it tries is the generation's start (`catalogue.start_of`), which counts as a snapshot here.
-`stages.py` then applies the entries.
+`Replayer` chooses the snapshot. It needs one that a series of chunks continues (`ArchiveMap`). If the newest such
+snapshot is unusable, it tries older ones. The last one that it tries is the generation's start (`catalogue.start_of`),
+which counts as a snapshot here. `stages.py` then applies the entries.
 
 A recovery may give up writes only on proof that no instance can replay them, such as a wrong checksum. `Unusable` is
 the exception for such a proof. Any other `Refused` means that a later try, or another instance, may get further.
@@ -23,15 +22,25 @@ from agent.archive.search import (
     archive_end,
     last_chunk,
     last_intact,
-    reach_finder,
+    map_for_recovery,
+    series_ends,
     valid_manifests,
 )
 from agent.archive.stages import Replay, Stages, TooFewRevisions
 from agent.interfaces import ChunkStore, Database
 from agent.model.aws.archived_objects import restore_commands
-from agent.model.bucket.catalogue import is_archive_undone, leads_to, newest_first, start_of
+from agent.model.bucket.catalogue import is_archive_undone, newest_first, start_of
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
+from agent.model.bucket.log_archive import (
+    CLEARLY_AFTER,
+    ArchiveEnd,
+    ArchiveMap,
+    AtRevision,
+    AtTime,
+    ChunkHeader,
+    Point,
+    UnreadEnd,
+)
 from agent.model.bucket.rollback import present_since
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.members import LogEnd
@@ -110,13 +119,13 @@ class Replayer[D: Database]:
         """
         problems: list[str] = []
         best = LogEnd(0, 0)  # the furthest end of a snapshot that no series continues; a result must get beyond it
-        end_after = reach_finder(self.store, last)  # gives the last chunk of the series that continues a snapshot
+        archive = map_for_recovery(self.store, last)
         has_snapshot = any(newest_first(self.listed, last.generation))
         for snapshot, base in self._snapshots(last.generation, needs_start=not has_snapshot):
             # 1. If the manifest can be read, find the end of the series that continues this snapshot.
             wanted = None
             if base is not None:
-                wanted = end_after(base)
+                wanted = archive.end_from(base)
                 if wanted is None:
                     # No series continues this snapshot, as when it is a rescue. It is still a source for the recovery,
                     # so a replay on an older snapshot helps only if it gets further.
@@ -126,7 +135,7 @@ class Replayer[D: Database]:
                 # Nothing is left to replay if the snapshot has the last entry of the newest series. A snapshot that is
                 # beyond the end of an earlier series (`wanted != last`) has nothing to replay either, but step 2 still
                 # loads it: if it is corrupt, an older snapshot with that series' entries is the best source.
-                if wanted == last and last.end.index <= base.raft_index:
+                if wanted == last and archive.end_beyond(base) is None:
                     return None
 
             # 2. Replay, unless S3 has archived the snapshot's manifest (`base` and `wanted` are None) or its data.
@@ -217,7 +226,7 @@ class Replayer[D: Database]:
         # result shows whether it has writes from after `wanted`.
         problems: list[str] = []
         for base in self._manifests(end.generation, lambda name: name.taken_at <= point.time + CLEARLY_AFTER):
-            if leads_to(base, wanted):
+            if ArchiveMap([wanted]).can_replay_on(base):
                 replay = self._replay_on(base, wanted, point, problems)
                 if replay is not None and replay.index <= wanted.end.index:
                     return replace(replay, is_before_rollback=self._is_before_rollback(base.name, end))
@@ -240,9 +249,9 @@ class Replayer[D: Database]:
 
         problems: list[str] = []
         alarmed: Replay[D] | None = None  # the first result that has the revision, but with the alarm
-        end_after = reach_finder(self.store, end, whole_past=True)
+        archive = ArchiveMap(series_ends(self.store, end))
         for base in self._bases_for(point, end):
-            wanted = end_after(base)
+            wanted = archive.end_from(base)
             replay = None if wanted is None else self._replay_on(base, wanted, point, problems)
 
             # A snapshot may hold later revisions than its name says.
@@ -388,11 +397,11 @@ class Replayer[D: Database]:
             return None
 
         # The snapshot has at least the entries that its manifest names. Its database's index may be higher or lower.
-        start = Replay(database, base, max(database.index, base.raft_index), None, wanted)
+        loaded = Replay(database, base, max(database.index, base.raft_index), None, wanted)
         if is_repeat:
-            start = replace(start, database=database.skipping_reads(), doubt=WITHOUT_READS)
-        entries = 0 if isinstance(point, AtRevision) else wanted.end.index - start.index  # no header places a revision
-        with self.watch(entries) as on_entries, closing(Stages(self.store, start, on_entries)) as stages:
+            loaded = replace(loaded, database=database.skipping_reads(), doubt=WITHOUT_READS)
+        entries = 0 if isinstance(point, AtRevision) else wanted.end.index - loaded.index  # no header places a revision
+        with self.watch(entries) as on_entries, closing(Stages(self.store, loaded, on_entries)) as stages:
             replay = stages.run(point) if stages.fits_the_snapshot() else None
 
         # The replay may have refused a transaction whose read fails, although the cluster had applied it. A single
@@ -404,7 +413,7 @@ class Replayer[D: Database]:
             return replay
 
         # The snapshot and the archive belong to different histories.
-        problems.append(f"{base.in_words} and the archive have different entries at index {start.index}")
+        problems.append(f"{base.in_words} and the archive have different entries at index {loaded.index}")
         database.discard()
         if wanted.at < base.name.taken_at:
             # The snapshot is later, so a rollback undid the archive. An older snapshot must not revive its writes.

@@ -12,12 +12,12 @@ gap. It must list there, because nothing else tells a gap from the archive's sta
 
 from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime
-from itertools import chain, islice, takewhile, tee
+from itertools import chain, islice
 
 from agent.interfaces import ChunkStore
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.catalogue import newest_first
-from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
+from agent.model.bucket.log_archive import ArchiveEnd, ArchiveMap, ChunkHeader
 from agent.model.bucket.rollback import present_since
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.members import Damaged
@@ -181,45 +181,19 @@ def chunk_with(store: ChunkStore, end: ChunkHeader, index: int) -> int:
     return max(number, series.first_chunk)
 
 
-def series_ends(store: ChunkStore, end: ChunkHeader, last: Search = _last_readable) -> Iterator[ChunkHeader]:
-    """Yield `end`, then the last chunk of each earlier series, as the search function `last` finds it."""
-    header: ChunkHeader | None = end
-    while header is not None:
-        yield header
-        header = last(store, end.generation, header.series.first_chunk - 1)
+def series_ends(store: ChunkStore, end: ChunkHeader | None, last: Search = _last_readable) -> Iterator[ChunkHeader]:
+    """Yield `end`, then the last chunk of each earlier series, as the search function `last` finds it.
 
-
-def reach_finder(
-    store: ChunkStore, end: ChunkHeader, *, whole_past: bool = False
-) -> Callable[[Manifest], ChunkHeader | None]:
-    """Return a function that says how far the archive reaches beyond a snapshot.
-
-    That function takes a snapshot's manifest. It returns the last chunk of the newest series up to `end` whose entries
-    follow that snapshot (`Series.continues`), or None if there is no such series.
-
-    By default the search suits a recovery. It ends at the last rollback, because the writes before that were abandoned,
-    and it raises Refused at a chunk that S3 has archived. `whole_past` is for commands that look up a past state: the
-    search then goes on beyond rollbacks and archived chunks.
+    By default that is the whole past: it goes on beyond rollbacks, and beyond chunks that S3 has archived.
     """
-    if whole_past:
-        ends = series_ends(store, end, _last_readable)
-    else:
-        noticed_at = end.series.rolled_back_at
-        ends = takewhile(
-            lambda header: header.series.rolled_back_at == noticed_at, series_ends(store, end, last_intact)
-        )
+    while end is not None:
+        yield end
+        end = last(store, end.generation, end.series.first_chunk - 1)
 
-    def find(base: Manifest) -> ChunkHeader | None:
-        nonlocal ends
-        # A rescue or a replay may have the raft indexes of a temporary etcd, so no series can continue it.
-        if not base.is_of_a_running_member and base.start is None:
-            return None
 
-        # `tee` keeps the headers for later calls. So each series is searched once, and only if a snapshot needs it.
-        ends, ends_for_this_call = tee(ends)
-        return next((header for header in ends_for_this_call if header.series.continues(base)), None)
-
-    return find
+def map_for_recovery(store: ChunkStore, end: ChunkHeader | None) -> ArchiveMap:
+    """Return the map up to `end`, without abandoned writes. It raises Refused at a chunk that S3 has archived."""
+    return ArchiveMap(series_ends(store, end, last_intact)).since_last_rollback()
 
 
 def last_rollback(store: ChunkStore, listed: Iterable[ListedSnapshot], generation: GenerationNumber) -> datetime | None:

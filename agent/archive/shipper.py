@@ -404,8 +404,8 @@ class Shipper:
             # A chunk's header has the time of its upload. If the archive's first chunk leaves a backlog, older writes
             # than that are still unsaved. So `saved_at` must come from the snapshot that this chunk follows.
             leaves_a_backlog = chunk.header.end.index < status.applied_index
-            if leaves_a_backlog and job.start is not None:
-                self._inherit_saved_at(job.start.at, stored_by=job.snapshot_stored_at or now)
+            if leaves_a_backlog and job.opening is not None:
+                self._inherit_saved_at(job.opening.at, stored_by=job.snapshot_stored_at or now)
             # A member that is cut off, slow or catching up may lack writes that the others have acknowledged.
             may_trail = status.leader is None or status.has_unapplied or not job.is_current
             is_behind = None if may_trail and not leaves_a_backlog else leaves_a_backlog

@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from agent.archive.replay import Replayer
-from agent.archive.search import archive_end, newest_manifests, reach_finder
+from agent.archive.search import archive_end, map_for_recovery, newest_manifests
 from agent.etcd.files.rescuable import Rescuable
 from agent.host.rescue import entries_as_applied
 from agent.host.scratch_database import ScratchDatabase
@@ -52,17 +52,15 @@ def _backups(
     """Yield the bases that the raft log may continue, newest first, each with the last chunk that follows it."""
 
     def bases() -> Iterator[Manifest]:
-        # A rescue or a replay has the raft indexes of a temporary etcd.
         snapshots = newest_manifests(replayer.manifest, replayer.listed, generation)
-        yield from (snapshot for snapshot in snapshots if snapshot.is_of_a_running_member)
+        yield from (snapshot for snapshot in snapshots if snapshot.can_be_continued)
         yield from filter(None, [replayer.start(generation)])
 
     end = archive_end(replayer.store, generation)
-    end_after = None if end is None or end.header is None else reach_finder(replayer.store, end.header)
+    archive = map_for_recovery(replayer.store, None if end is None else end.header)
     first_index = min((run.first for run in files.log.runs), default=files.log.start.index)
     for base in (base for base in bases() if base.cluster_id == files.log.cluster_id):
-        last_chunk = None if end_after is None else end_after(base)
-        if last_chunk is not None and last_chunk.end.index > base.raft_index:
+        if (last_chunk := archive.end_beyond(base)) is not None:
             yield base, last_chunk
         elif base.raft_index + 1 >= first_index:  # this only saves a download
             yield base, None

@@ -32,7 +32,7 @@ from time import perf_counter
 from typing import IO
 
 from agent.archive.replay import Replayer, Watch, unwatched
-from agent.archive.search import archive_end, reach_finder, valid_manifests
+from agent.archive.search import archive_end, map_for_recovery, valid_manifests
 from agent.archive.stages import Replay
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_download import InvalidSnapshot
@@ -449,10 +449,10 @@ class _Test:
 
         # Only the newest series is tested. If that series does not continue this snapshot, it normally has a later
         # snapshot of its own, which a recovery would use. So there is nothing to replay here.
-        # In a bucket copy, that later snapshot may not have arrived. So a copy is replayed if `reach_finder` finds an
-        # earlier series that continues this snapshot. The replayer finds the same series from `last`.
+        # In a bucket copy, that later snapshot may not have arrived. So a copy is replayed if an earlier series
+        # continues this snapshot. The replayer finds the same series from `last`.
         if not last.series.continues(manifest):
-            return last if self._tools.is_copy and reach_finder(archive.chunks, last)(manifest) else None
+            return last if self._tools.is_copy and map_for_recovery(archive.chunks, last).end_from(manifest) else None
 
         # Stop at the member's last entry. A later entry could compact away the revision that is to be compared.
         index = last.end.index

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from agent.archive.replay import Replayer
 from agent.model.bucket.log_archive import Chunk
-from agent.model.bucket.retention import kept_for, starts_of_replays
+from agent.model.bucket.retention import kept_bases, kept_for
 from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.policy import Policy
 from tests.archive.versioned_store import VersionedStore, snapshot_in
@@ -27,7 +27,7 @@ class Bucket(VersionedStore):
         self._manifests = {each.name: each for each in stored if each.name in kept}
         self.snapshots = [a_snapshot(name) for name in self._manifests]
         # The first of the generated snapshots stands for none: the generation is a year old.
-        first = next(name for name in starts_of_replays(self.snapshots, policy) if name != stored[0].name)
+        first = next(name for name in kept_bases(self.snapshots, policy) if name != stored[0].name)
         self.oldest = self._manifests[first].raft_index // 10
 
     def manifest(self, name: SnapshotName) -> Manifest:

@@ -12,7 +12,7 @@ from agent.etcd.library import etcdrpc, grpc
 from agent.host.etcd_restore import NewMember, restore_source
 from agent.model.bucket.catalogue import replay_base
 from agent.model.bucket.generation import Cause, GenerationRecord, SourceSnapshot
-from agent.model.bucket.log_archive import AtRevision, ShippingState, SnapshotStart
+from agent.model.bucket.log_archive import AtRevision, OpeningEntry, ShippingState
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.tasks import ReplayArchive
 from agent.model.etcd.versions import minor_of
@@ -128,7 +128,7 @@ def test_a_shipper_waits_for_a_snapshot_if_it_cannot_trust_the_first_entries(
         rig.assign(began_below_its_index)
         job = rig.shipper.assignment
         rig.shipper.assignment = replace(
-            job, begun=SnapshotStart(job.applied_index, datetime.now(UTC), job.etcd_version)
+            job, begun=OpeningEntry(job.applied_index, datetime.now(UTC), job.etcd_version)
         )
         rig.shipper.step()
         assert rig.end.series.first_index == job.applied_index

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from agent.archive.continuation import continuation
 from agent.archive.expiry import expired_chunks
-from agent.archive.search import archive_end, chunk_with, last_chunk, reach_finder
+from agent.archive.search import archive_end, chunk_with, last_chunk, map_for_recovery
 from agent.aws.objects import PARALLEL_READS
 from agent.cli.give_back.stretches import stretches
 from agent.cli.past.reach import has_no_chunk_between, periods
@@ -43,7 +43,7 @@ def test_what_the_archive_has_is_found_without_crossing_a_marker(year: Versioned
     base, end = snapshot_in(number), archive_end(year, ONE).header
     assert chunk_with(year, end, base.raft_index) == number
     assert year.requests < 55
-    assert reach_finder(year, end)(base) == end
+    assert map_for_recovery(year, end).end_from(base) == end
     assert last_chunk(year, end, lambda each: each.at <= time_of(number)).number == number
     assert continuation(year, snapshot_in(min(number, NEWEST - 1)), end, None).is_whole
     assert next(periods(year, [base])).since == time_of(number)
@@ -77,7 +77,7 @@ def test_the_end_of_a_short_archive_is_found_without_crossing_a_marker() -> None
 def test_no_series_is_searched_for_a_snapshot_that_none_can_continue(year: VersionedStore) -> None:
     base = snapshot_in(NEWEST - 5)
     base = replace(base, replayed=Replayed(base.name, 1, NOW, ""))
-    assert reach_finder(year, year.intact(NEWEST))(base) is None
+    assert map_for_recovery(year, year.intact(NEWEST)).end_from(base) is None
     assert [each.end for each in stretches(year, [base])] == [None]
     assert year.crossed == []
 

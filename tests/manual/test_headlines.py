@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.bucket.retention import kept_for, starts_of_replays
+from agent.model.bucket.retention import kept_bases, kept_for
 from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
 from agent.model.policy import Policy
 from tests.kit.examples.cluster import NOW, A, record
@@ -59,7 +59,7 @@ def reach(now):
     ages = [each * policy.snapshot_interval for each in range(timedelta(days=10) // policy.snapshot_interval)]
     names = {age: SnapshotName(1, len(ages) - number, now - age) for number, age in enumerate(ages)}
     listed = [ListedSnapshot(name, age.total_seconds(), 100, True, False) for age, name in names.items()]
-    oldest = starts_of_replays(listed, policy)[0], min(kept_for(listed, record(A), policy))
+    oldest = kept_bases(listed, policy)[0], min(kept_for(listed, record(A), policy))
     return [now - name.taken_at for name in oldest]
 
 

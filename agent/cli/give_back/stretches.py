@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from itertools import groupby
 
 from agent.archive.cursor import Cursor
-from agent.archive.search import archive_end, reach_finder
+from agent.archive.search import archive_end, series_ends
 from agent.interfaces import ChunkStore
-from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.bucket.log_archive import ArchiveMap, ChunkHeader
 from agent.model.bucket.snapshot import Manifest
 
 
@@ -64,17 +64,9 @@ class Stretch:
 def stretches(store: ChunkStore, snapshots: Sequence[Manifest]) -> Iterator[Stretch]:
     """Yield the stretch of each snapshot, in the same order. `snapshots` must be sorted, oldest first."""
     for generation, of_generation in groupby(snapshots, lambda manifest: manifest.name.generation):
-        # Each generation has a log archive of its own. `last` is its newest chunk, or None if it has none.
-        newest = archive_end(store, generation)
+        newest = archive_end(store, generation)  # each generation has a log archive of its own
+        archive = ArchiveMap(series_ends(store, None if newest is None else newest.header))
         bases = list(of_generation)
-        last = None if newest is None else newest.header
-        # `end_after` returns the last chunk of the series that continues a snapshot, or None. With `whole_past`, it
-        # also finds a series from before a rollback, or one behind a chunk in a storage class such as Glacier.
-        end_after = None if last is None else reach_finder(store, last, whole_past=True)
-        ends = [None if end_after is None else end_after(base) for base in bases]
-
-        # Two snapshots with the same end are in the same series, so the entries lead from one to the next.
-        for position, (base, end) in enumerate(zip(bases, ends, strict=True)):
-            following = position + 1
-            is_joined = end is not None and following < len(bases) and ends[following] == end
-            yield Stretch(base, end, joins_at=bases[following].raft_index if is_joined else None)
+        for base, following in zip(bases, [*bases[1:], None], strict=True):
+            joins_at = following.raft_index if following is not None and archive.joins(base, following) else None
+            yield Stretch(base, archive.end_from(base), joins_at)

@@ -1,8 +1,8 @@
 """Finds the periods in which every point in time can be replayed, for `snapshot list` and for hints about `--at`.
 
-A replay starts from a *base*, which is a snapshot or a generation's start, and applies the chunks that follow it. It
-cannot cross a gap between two series of the log archive. So each series gives at most one period: from its oldest base
-to its last chunk. Only a few chunks' headers are read, so a damaged or lost chunk within a period goes unnoticed.
+A replay cannot cross from one series of the log archive into the next (`ArchiveMap`). So each series gives at most one
+period: from its oldest base to its last chunk. Only a few chunks' headers are read, so a damaged or lost chunk within a
+period goes unnoticed.
 """
 
 from collections.abc import Iterator, Sequence
@@ -12,8 +12,7 @@ from itertools import takewhile
 
 from agent.archive.search import archive_end, chunk_with, descend, last_or_oldest, series_ends
 from agent.interfaces import ChunkStore
-from agent.model.bucket.catalogue import leads_to
-from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.bucket.log_archive import ArchiveMap, ChunkHeader
 from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import GenerationNumber
 
@@ -86,8 +85,7 @@ def _lowest_index(store: ChunkStore, last: ChunkHeader, wanted: int) -> int:
 
 def _period(store: ChunkStore, last: ChunkHeader, bases: Sequence[Manifest]) -> Period | None:
     """Return the period of the series that ends with `last`, or None if no replay can start from one of `bases`."""
-    # Keep the snapshots that are of this series' history, and whose last entry lies within the series.
-    continued = [manifest for manifest in bases if leads_to(manifest, last)]
+    continued = list(filter(ArchiveMap([last]).can_replay_on, bases))
     if not continued:
         return None
 

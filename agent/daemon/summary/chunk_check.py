@@ -17,8 +17,7 @@ from itertools import islice, zip_longest
 
 from agent.archive.continuation import MOST_LISTED, PAGE
 from agent.interfaces import Bucket, ChunkStore
-from agent.model.bucket.catalogue import leads_to
-from agent.model.bucket.log_archive import Continuation
+from agent.model.bucket.log_archive import ArchiveMap, Continuation
 from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.known import Unknown
 from agent.model.policy import Policy
@@ -126,7 +125,7 @@ class ChunkCheck:
             # numbers begin again if all chunks are gone.
             if header is not None:
                 newest = ChunkId(header.generation, header.number)
-                if base is not None and newest != self._newest_at_loss and leads_to(base, header):
+                if base is not None and newest != self._newest_at_loss and ArchiveMap([header]).can_replay_on(base):
                     self._noted = self._noted or _Noted({}, newest, checked_at=observed.wall)
                     self._noted.first_chunks = {base.name: newest, **self._noted.first_chunks}  # an earlier one stays
                 if self._noted is not None:

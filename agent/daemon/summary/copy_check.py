@@ -21,7 +21,7 @@ from datetime import datetime, timedelta
 from math import ceil
 from typing import NamedTuple
 
-from agent.archive.search import archive_end, chunk_with, reach_finder
+from agent.archive.search import archive_end, chunk_with, map_for_recovery
 from agent.bucket.chunk_store import chunk_key
 from agent.bucket.client import record_key
 from agent.interfaces import Bucket, ChunkStore, Replication
@@ -52,7 +52,7 @@ class _ArrivedChunks(NamedTuple):
     numbers: range
 
 
-class _ReplayStart(NamedTuple):
+class _FirstNeeded(NamedTuple):
     """The first chunk of a series that a replay on a snapshot needs."""
 
     snapshot: SnapshotName
@@ -85,7 +85,7 @@ class CopyCheck:
         # Other answers that save requests
         self._denied_at: datetime | None = None  # when the read of the replication rule was last refused
         self._manifests: dict[SnapshotName, Manifest] = {}
-        self._replay_start: _ReplayStart | None = None  # the result of the last search for one
+        self._first_needed: _FirstNeeded | None = None  # the result of the last search for one
 
     def is_replicated(self, newest: SnapshotName | None, now: datetime) -> bool:
         """Return whether the bucket has a replication rule for this cluster.
@@ -219,16 +219,14 @@ class CopyCheck:
         if end.header is None:
             raise Unavailable(UnknownReason.MALFORMED, "the newest chunks of the log archive cannot be read")
 
-        base = self._manifest(name)
-        last = reach_finder(self._chunks, end.header)(base)
-        return last if last is not None and last.end.index > base.raft_index else None
+        return map_for_recovery(self._chunks, end.header).end_beyond(self._manifest(name))
 
     def _numbers(self, name: SnapshotName, last: ChunkHeader) -> range:
         """Return the numbers of the chunks that a replay on this snapshot needs, up to `last`."""
         assert self._chunks is not None  # `last` was read from it
         # The search for the first chunk takes requests, so its result is reused for the same snapshot and series.
-        start = self._replay_start
-        if start is None or (start.snapshot, start.series) != (name, last.series):
+        needed = self._first_needed
+        if needed is None or (needed.snapshot, needed.series) != (name, last.series):
             next_index = self._manifest(name).raft_index + 1
             first = chunk_with(self._chunks, last, next_index)
             header = self._chunks.header(last.generation, first)
@@ -236,8 +234,8 @@ class CopyCheck:
 
             # If the oldest stored chunk begins too late, the needed one before it has expired. Name that one all the
             # same, so that the caller finds it missing, and does not count the later chunks as restorable.
-            start = self._replay_start = _ReplayStart(name, last.series, first if follows else first - 1)
-        return range(start.number, last.number + 1)
+            needed = self._first_needed = _FirstNeeded(name, last.series, first if follows else first - 1)
+        return range(needed.number, last.number + 1)
 
     def _manifest(self, name: SnapshotName) -> Manifest:
         """Return the snapshot's manifest, from the cache if possible. Raise Unavailable if it has left the bucket."""

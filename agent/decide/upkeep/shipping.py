@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from agent.decide.upkeep.backup_turns import backup_turn
 from agent.model.bucket.catalogue import replay_base
-from agent.model.bucket.log_archive import Assignment, SnapshotStart
+from agent.model.bucket.log_archive import Assignment, OpeningEntry
 from agent.model.decision.actions import Action, BeginTask
 from agent.model.decision.tasks import TakeSnapshot
 from agent.model.etcd.cluster import Membership, MemberStatus
@@ -84,7 +84,7 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
 
 
 def with_begun_snapshot(job: Assignment | None, action: Action, observed: Observation) -> Assignment | None:
-    """Return the assignment `job` with the start of the snapshot that this action begins, if it begins one.
+    """Return the assignment `job` with the last entry of the snapshot that this action begins, if it begins one.
 
     An archive that cannot begin at the generation's start, as in an adopted cluster, then begins at that point at once.
     Otherwise the writes during the first snapshot would be in no backup when that snapshot is stored.
@@ -93,7 +93,7 @@ def with_begun_snapshot(job: Assignment | None, action: Action, observed: Observ
     scheduled_snapshot = None if job is None else BeginTask(TakeSnapshot(job.generation))
     if job is None or action != scheduled_snapshot:
         return job
-    return replace(job, begun=SnapshotStart(job.applied_index, observed.wall, job.etcd_version))
+    return replace(job, begun=OpeningEntry(job.applied_index, observed.wall, job.etcd_version))
 
 
 def _generation_and_cluster_id(disk: Disk) -> tuple[int, int | None] | None:

@@ -193,19 +193,10 @@ def replay_base(
 def is_continued(base: Manifest | None, chunk: ChunkHeader, listed: Iterable[ListedSnapshot]) -> bool:
     """Return whether `base` is valid, and this chunk's series has or will have the entries after it.
 
-    Unlike `leads_to`, it is also true if `base` is newer than the chunk, because the series is still growing.
+    It is also true if `base` is newer than the chunk, because the series is still growing.
     """
     usable = (snapshot.name for snapshot in newest_first(listed, chunk.generation))
     return base is not None and (base.start is not None or base.name in usable) and chunk.series.continues(base)
-
-
-def leads_to(base: Manifest, chunk: ChunkHeader) -> bool:
-    """Return whether a replay on `base` can end with this chunk, if no chunk between them is lost.
-
-    It does not test that `base` is valid.
-    """
-    is_same_generation = base.name.generation == chunk.generation
-    return is_same_generation and chunk.series.continues(base) and base.raft_index <= chunk.end.index
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,20 +2,20 @@
 
 - Chunks are numbered from 1 within a generation. Each number is written once, so two agents cannot fork the chain.
 - A series is a part of the chain without a gap. A new one begins after a gap, a rollback or a change of the cluster's
-  version. Its first chunk has one entry, and only a snapshot that holds this entry can be replayed with it.
-- A series that begins with the generation's very first entry needs no such snapshot. It can be replayed on the
-  generation's *start*: its source snapshot, or an empty database.
-- A replay is a snapshot or the start, plus the entries after it, applied by etcd itself.
+  version. Its first chunk has one entry.
+- A replay is a *base* plus the entries after it, applied by etcd itself. The base is a snapshot, or the generation's
+  *start*: its source snapshot, or an empty database. `ArchiveMap` says which chunks lead on from which base.
 - One agent at a time *ships*: its shipper thread reads the local member's raft log, and writes the next chunk.
 
 This file has the values: first the chunks and what they show, then the shipper's input and state, and last the targets
 of a replay. `agent.archive` does the work.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
+from itertools import groupby, tee
 
 from agent.model.bucket.rollback import seconds_since_rollback
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
@@ -56,19 +56,19 @@ class Series:
     A snapshot from before that time may have other entries at the same raft indexes.
     """
 
-    def continues(self, manifest: Manifest) -> bool:
-        """Return whether this series, if it reaches that far, has the entries that follow the snapshot."""
-        if manifest.cluster_id != self.cluster_id:
+    def continues(self, base: Manifest) -> bool:
+        """Return whether this series, if it reaches that far, has the entries that follow `base` (see `ArchiveMap`)."""
+        if base.cluster_id != self.cluster_id or not base.can_be_continued:
             return False
 
         # The series must begin exactly at the generation's first entry. A lower index shows that the members did not
         # begin where the record says, as in a generation that an early release restored. The entry is then unknown.
-        if manifest.start is not None:
-            return self.rolled_back_at is None and self.first_index == manifest.first_needed_index
+        if base.start is not None:
+            return self.rolled_back_at is None and self.first_index == base.first_needed_index
 
-        same_history = self.rolled_back_at is None or manifest.name.taken_at >= self.rolled_back_at
-        # A rescue or a replay may have the raft indexes of a temporary etcd, which say nothing about this series.
-        return same_history and manifest.is_of_a_running_member and manifest.raft_index >= self.first_index
+        # The series must have the snapshot's own last entry, by which a replay compares their histories.
+        is_after_the_rollback = self.rolled_back_at is None or base.name.taken_at >= self.rolled_back_at
+        return is_after_the_rollback and self.first_index <= base.first_needed_index
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +139,78 @@ class ChunkHeader:
         )
 
 
+class ArchiveMap:
+    """Says which states of a generation can be reached from which base, by the last chunk of each series.
+
+    A series *continues* a base if it begins early enough, and no rollback lies between the base and that beginning. A
+    replay uses the newest such series, and never crosses into the next. Say a generation has three:
+
+        chunks 1-3: entries 1-300
+        chunks 4-6: entries 200-400, after a rollback at noon to entry 200
+        chunks 7-9: entries 500-700, after a gap
+
+        base    its last entry   taken   end_from   end_beyond   ends_needed_by
+        start   0                09:00   3          3            3
+        A       250              11:00   3          3            3
+        B       250              13:00   6          6            6, 3
+        C       450              14:00   6          None         6
+        D       550              15:00   9          9            9
+
+    - A and B have the same index, but chunks 4-6 follow only B. A's history was abandoned, so a recovery must not use
+      chunks 1-3 (`since_last_rollback`). A command that looks up a past state may.
+    - Only a clock says that B is from after the rollback. So the expiry also keeps chunks 1-3 from entry 250 on.
+    - C lies in the gap, so no chunk adds to it. Nothing leads from A, B or C to D.
+
+    It knows only these headers: a replay may still meet a lost or damaged chunk. It takes each base for a valid one.
+    """
+
+    def __init__(self, ends: Iterable[ChunkHeader]) -> None:
+        """`ends` has the last chunk of each series, newest first. `[chunk]` gives the map of one series up to a chunk.
+
+        They are taken once, and only as far as an answer needs them, because the search for each costs requests.
+        """
+        self._source = ends
+
+    def _ends(self) -> Iterator[ChunkHeader]:
+        self._source, ends = tee(self._source)
+        return ends
+
+    def since_last_rollback(self) -> ArchiveMap:
+        """Return the map without the series that a rollback has abandoned."""
+        histories = groupby(self._ends(), lambda end: end.series.rolled_back_at)
+        return ArchiveMap(next((ends for _, ends in histories), ()))
+
+    def end_from(self, base: Manifest) -> ChunkHeader | None:
+        """Return the last chunk of the newest series that continues `base`, or None. It may end before `base`."""
+        return next(self._continuing(base), None)
+
+    def end_beyond(self, base: Manifest) -> ChunkHeader | None:
+        """Return `end_from`, or None if it has no entry that `base` lacks."""
+        end = self.end_from(base)
+        return end if end is not None and end.end.index > base.raft_index else None
+
+    def can_replay_on(self, base: Manifest) -> bool:
+        """Return whether `base` is of this generation, and its series has got at least as far as its last entry."""
+        end = self.end_from(base)
+        return end is not None and end.generation == base.name.generation and end.end.index >= base.raft_index
+
+    def joins(self, base: Manifest, later: Manifest) -> bool:
+        """Return whether one series continues both, so that its entries lead from `base` towards `later`."""
+        end = self.end_from(base)
+        return end is not None and end == self.end_from(later)
+
+    def ends_needed_by(self, base: Manifest) -> list[ChunkHeader]:
+        """Return the last chunk of each series that a replay on `base` may read, to any point in time."""
+        # The newest series always counts, even if `base` is ahead of it, as when shipping lags. An older one counts if
+        # it has the last entry of `base`: it may end where the next begins, or a wrong clock may hide a rollback.
+        continuing = list(self._continuing(base))
+        return continuing[:1] + [end for end in continuing[1:] if end.end.index >= base.raft_index]
+
+    def _continuing(self, base: Manifest) -> Iterator[ChunkHeader]:
+        if base.can_be_continued:  # else every series would be searched in vain
+            yield from (end for end in self._ends() if end.series.continues(base))
+
+
 @dataclass(frozen=True, slots=True)
 class Chunk:
     """Consecutive raft entries, encoded as in etcd's own log."""
@@ -184,6 +256,7 @@ class ArchiveEnd:
     def extends(self, manifest: Manifest, listed: Iterable[ListedSnapshot]) -> bool:
         """Return whether the archive has entries that the snapshot lacks, and that no rollback has undone.
 
+        Unlike `ArchiveMap`, it does not ask whether a gap lies between, and it finds a rollback that no series names.
         `listed` are the bucket's snapshots. They give this snapshot's age in S3, and the marks of rollbacks.
         """
         header = self.header
@@ -227,7 +300,7 @@ def check_every(base: Manifest | None, end: ChunkHeader | None, interval: timede
     `base` is that snapshot, `end` the last chunk, and `interval` the interval of shipping. None means that no chunk
     follows the snapshot, so there is nothing to check.
     """
-    if end is None or base is None or not end.series.continues(base) or end.end.index <= base.raft_index:
+    if end is None or base is None or ArchiveMap([end]).end_beyond(base) is None:
         return None
 
     # While clients write, the checks add about a tenth to the cost of shipping. Without writes they become rarer:
@@ -254,7 +327,7 @@ class NotInLog:
 
 
 @dataclass(frozen=True, slots=True)
-class SnapshotStart:
+class OpeningEntry:
     """A raft entry at which a series can begin, such as the last that a member had applied when its snapshot began."""
 
     index: int
@@ -277,9 +350,9 @@ class Assignment:
     turn: int  # the member's position in the voters' turns for snapshots; a later one waits longer to take over
     voters: int  # the number of voters that have an agent
 
-    # Where a new series can begin (see `start`).
+    # Where a new series can begin (see `opening`).
     snapshot: Manifest | None  # a recent snapshot of this generation, or else its start; None: neither is known
-    begun: SnapshotStart | None = None  # the last snapshot of this generation that this agent began, stored or not
+    begun: OpeningEntry | None = None  # the last snapshot of this generation that this agent began, stored or not
     snapshot_stored_at: datetime | None = None  # the monotonic time of `snapshot`, by its age in S3; None: not listed
 
     # Whether the member has all of the cluster's writes. If it is cut off, its whole raft log may still lack some, so
@@ -292,16 +365,16 @@ class Assignment:
         return self.snapshot is not None and self.snapshot.start is None
 
     @property
-    def start(self) -> SnapshotStart | None:
+    def opening(self) -> OpeningEntry | None:
         """Where a new series can begin without a new snapshot. None: it needs one.
 
-        That is at `snapshot`, unless it is a rescue or a replay, which no series continues. Otherwise it is at the
-        snapshot that this agent began, so that shipping need not wait for its upload.
+        That is at `snapshot`, if a series can continue it. Otherwise it is at the snapshot that this agent began, so
+        that shipping need not wait for its upload.
         """
         base = self.snapshot
-        if base is None or base.rescued is not None or base.replayed is not None:
+        if base is None or not base.can_be_continued:
             return self.begun
-        return SnapshotStart(base.first_needed_index, base.name.taken_at, base.etcd_version)
+        return OpeningEntry(base.first_needed_index, base.name.taken_at, base.etcd_version)
 
 
 class ShippingState(StrEnum):

@@ -309,6 +309,11 @@ class Manifest:
         return self.rescued is None and self.replayed is None and self.start is None
 
     @property
+    def can_be_continued(self) -> bool:
+        """Whether its raft index is the cluster's, so that a series of the log archive can have the next entries."""
+        return self.is_of_a_running_member or self.start is not None
+
+    @property
     def first_needed_index(self) -> int:
         """The first raft entry that the log archive must have for a replay on it.
 

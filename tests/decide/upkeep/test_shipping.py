@@ -9,7 +9,7 @@ from agent.decide.polling.bucket import IDLE_CHECK_EVERY, snapshots_every
 from agent.decide.upkeep.shipping import assignment, with_begun_snapshot
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.location import Location
-from agent.model.bucket.log_archive import Assignment, Continuation, Series, Shipping, ShippingState, SnapshotStart
+from agent.model.bucket.log_archive import Assignment, Continuation, OpeningEntry, Series, Shipping, ShippingState
 from agent.model.decision.actions import NoAction
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber, InstanceId
@@ -66,7 +66,7 @@ def test_a_working_voter_is_assigned() -> None:
 
 def test_without_a_snapshot_the_archive_begins_at_the_first_entry() -> None:
     job = assignment(*HEALTHY.remembering(manifest=None, listed=()).values, None)
-    assert job.start.index == 1
+    assert job.opening.index == 1
     assert (job.has_stored_snapshot, OF_C.has_stored_snapshot) == (False, True)
 
 
@@ -78,10 +78,10 @@ def test_the_archive_may_begin_with_a_snapshot_that_is_not_stored_yet() -> None:
     ] == [job, None]
     begun = with_begun_snapshot(job, TAKE, HEALTHY.observed)
     assert begun is not None
-    assert (job.start, begun.start) == (None, SnapshotStart(1000, NOW, "3.5.30"))
+    assert (job.opening, begun.opening) == (None, OpeningEntry(1000, NOW, "3.5.30"))
     assert assignment(*HEALTHY.remembering(manifest=None).values, begun) == begun
     assert assignment(*HEALTHY.values, replace(begun, generation=GenerationNumber(0))) == OF_C
-    assert OF_C.start == SnapshotStart(850, manifest().name.taken_at, "3.5.30")
+    assert OF_C.opening == OpeningEntry(850, manifest().name.taken_at, "3.5.30")
 
 
 def test_a_voter_goes_on_without_a_quorum_and_does_not_begin_without_one() -> None:

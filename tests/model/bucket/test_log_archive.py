@@ -8,7 +8,7 @@ import pytest
 
 from agent.cli.past.points import generation_at
 from agent.model.bucket.log_archive import ChunkHeader, can_be_archived
-from agent.model.bucket.retention import expired, starts_of_replays
+from agent.model.bucket.retention import expired, kept_bases
 from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import Refused
 from agent.model.policy import Policy
@@ -42,7 +42,7 @@ def test_points_in_time_start_from_the_newest_and_the_hourly_snapshots() -> None
     names = [snapshot_name(900 - number, minutes_ago=ago) for number, ago in enumerate((1, 2, 3, 61, 62, 121, 3000))]
     listed = [*map(a_snapshot, names), a_snapshot(snapshot_name(950), bad=True)]
     policy = Policy("prod", keep_newest=2, keep_hourly=2, keep_daily=7)
-    assert starts_of_replays(listed, policy) == [names[3], names[1], names[0]]
+    assert kept_bases(listed, policy) == [names[3], names[1], names[0]]
 
 
 @pytest.mark.parametrize(("noticed_minutes_ago", "extends"), [(3, True), (20, False)])
@@ -60,10 +60,10 @@ def test_a_short_generation_keeps_its_first_snapshot_for_the_same_hours() -> Non
     first, last = (snapshot_name(revision, 1, minutes_ago=ago) for revision, ago in ((10, 110), (20, 100)))
     later = [snapshot_name(100 - ago, 2, minutes_ago=ago) for ago in (90, 80, 70, 1)]
     listed, policy = [*map(a_snapshot, (first, last, *later))], Policy("prod", keep_newest=1, keep_hourly=2)
-    assert starts_of_replays(listed, policy) == [first, later[0], *later[2:]]
+    assert kept_bases(listed, policy) == [first, later[0], *later[2:]]
     assert expired(listed, record(A, generation=2), policy) == (later[1],)
-    assert starts_of_replays(listed, replace(policy, keep_hourly=1)) == later[3:]
-    assert starts_of_replays(listed, replace(policy, archive_interval=timedelta(0))) == later[2:]
+    assert kept_bases(listed, replace(policy, keep_hourly=1)) == later[3:]
+    assert kept_bases(listed, replace(policy, archive_interval=timedelta(0))) == later[2:]
 
 
 def test_a_time_belongs_to_the_generation_that_was_the_newest_then() -> None:

@@ -11,11 +11,11 @@ from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.retention import (
     KEEP_UNUSABLE_FOR,
-    certain_starts,
+    certain_bases,
     certainly_kept,
     expired,
+    kept_bases,
     kept_for,
-    starts_of_replays,
 )
 from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
 from agent.model.ids import GenerationNumber
@@ -155,4 +155,4 @@ def test_no_snapshot_expires_that_a_later_listing_shows_as_certainly_kept(
     stored = {each.name for each in (*listed, *later)}
     sound = {each.name for each in listed if each.sound}
     assert not certainly_kept(stored, policy) & sound & set(expired(listed, HEAD, policy))
-    assert certain_starts(stored, policy) & sound <= set(starts_of_replays(listed, policy))
+    assert certain_bases(stored, policy) & sound <= set(kept_bases(listed, policy))

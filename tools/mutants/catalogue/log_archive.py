@@ -4,6 +4,7 @@ from tools.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
 EDGES = "tests/simulation/test_archive_edges.py"
 REPLAYING, SHIPPING = "tests/decide/recovery/test_replay.py", "tests/decide/upkeep/test_shipping.py"
+MAP = "tests/model/bucket/test_archive_map.py"
 UNCHECKED = sets("check_best_source", "the_log_archive_has_no_more_than_the_source", "True")
 
 MUTANTS = (
@@ -172,7 +173,49 @@ MUTANTS = (
         "any-series-continues-a-snapshot",
         "The entries before a gap are lost, because the replay looks only at the series after it.",
         EDGES,
-        returns("Series.continues", "manifest.is_of_a_running_member"),
+        returns("Series.continues", "base.is_of_a_running_member"),
+    ),
+    Mutant(
+        "a-series-continues-a-snapshot-from-before-its-rollback",
+        "A replay is tried with the entries of another history, and the snapshot's own are not found.",
+        MAP,
+        always("Series.continues", "is_after_the_rollback"),
+    ),
+    Mutant(
+        "a-recovery-searches-before-the-last-rollback",
+        "A recovery brings back writes that the cluster had abandoned.",
+        MAP,
+        returns("ArchiveMap.since_last_rollback", "self"),
+    ),
+    Mutant(
+        "a-series-adds-to-a-snapshot-beyond-its-end",
+        "A rescue relies on a replay that has no entries, and the bucket copy waits for chunks that no restore needs.",
+        MAP,
+        always("ArchiveMap.end_beyond", "raft_index"),
+    ),
+    Mutant(
+        "a-replay-can-end-before-its-base",
+        "A chunk from before a snapshot counts as needed, and its expiry pages the operator.",
+        MAP,
+        always("ArchiveMap.can_replay_on", "raft_index"),
+    ),
+    Mutant(
+        "a-replay-crosses-generations",
+        "A chunk counts as needed for a snapshot of another generation, and its expiry pages the operator.",
+        MAP,
+        always("ArchiveMap.can_replay_on", "generation"),
+    ),
+    Mutant(
+        "snapshots-are-joined-across-a-gap",
+        "`give-back` takes the entries before a gap for all that led to the next snapshot.",
+        MAP,
+        always("ArchiveMap.joins", "later"),
+    ),
+    Mutant(
+        "the-map-forgets-its-series",
+        "After one answer, no series continues the next snapshot.",
+        MAP,
+        returns("ArchiveMap._ends", "iter(self._source)"),
     ),
     Mutant(
         "any-snapshot-fits",
@@ -222,7 +265,7 @@ MUTANTS = (
         "only-the-newest-snapshot-keeps-chunks",
         "Points in time are lost whose snapshots are kept.",
         "test_hourly_snapshots_keep_their_chunks",
-        replaces("expired_chunks", "starts_of_replays(...)", "starts_of_replays(...)[-1:]"),
+        replaces("expired_chunks", "kept_bases(...)", "kept_bases(...)[-1:]"),
     ),
     Mutant(
         "young-chunks-expire",
@@ -240,13 +283,32 @@ MUTANTS = (
         "expiry-trusts-clocks-after-a-rollback",
         "A fast clock puts a snapshot behind a rollback, and the chunks that really follow it are deleted.",
         "test_a_snapshot_before_a_rollback_keeps_its_chunks_whatever_its_clock_says",
-        replaces("_start_for", "continuing[1:]", "continuing[:0]"),
+        replaces("ArchiveMap.ends_needed_by", "continuing[1:]", "continuing[:0]"),
     ),
     Mutant(
         "only-the-newest-series-keeps-chunks",
         "The time between a kept snapshot and the next series is lost.",
         "test_a_snapshot_where_two_series_meet_keeps_the_time_before_the_later_one",
-        replaces("_start_for", "continuing[1:]", "continuing[:0]"),
+        replaces("ArchiveMap.ends_needed_by", "continuing[1:]", "continuing[:0]"),
+    ),
+    Mutant(
+        "expiry-trusts-a-fallen-revision",
+        "A member that differs gives a later snapshot a lower revision, and the chunks of an earlier one are deleted.",
+        "test_a_snapshot_of_a_member_that_differs_costs_no_snapshot_its_chunks",
+        returns("_revision_has_fallen", "False"),
+    ),
+    Mutant(
+        "expiry-overlooks-an-archived-series",
+        "Chunks that S3 has archived are deleted, although a kept snapshot needs them.",
+        "test_a_series_that_s3_has_archived_stays_while_a_kept_snapshot_may_need_it",
+        never("_oldest_needed", "has_archived_series"),
+    ),
+    Mutant(
+        "a-snapshot-ahead-of-the-archive-needs-no-chunk",
+        "While shipping lags, the chunks that are about to continue a snapshot count as not needed.",
+        MAP,
+        replaces("ArchiveMap.ends_needed_by", "continuing[:1]", "[]"),
+        replaces("ArchiveMap.ends_needed_by", "continuing[1:]", "continuing"),
     ),
     Mutant(
         "no-chunk-expires",

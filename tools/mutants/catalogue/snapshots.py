@@ -64,7 +64,7 @@ MUTANTS = (
         "the-first-chunks-expire-at-once",
         "A damaged first snapshot loses all writes of its generation.",
         "test_the_start_stands_in_for_a_damaged_first_snapshot",
-        returns("_has_recent_start", "False"),
+        returns("_has_recent_first_chunk", "False"),
     ),
     Mutant(
         "deleted-chunks-go-unnoticed",

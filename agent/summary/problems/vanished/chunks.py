@@ -1,10 +1,15 @@
-"""Tells a chunk that has vanished from one that retention may have expired."""
+"""Tells a chunk that has vanished from one that retention may have expired.
+
+Retention keeps some snapshots as *bases* of replays (`kept_bases`), and with each base every chunk from its last entry
+on. An agent notes a chunk with which a replay on a snapshot can end (`ArchiveMap.can_replay_on`). So that chunk and
+all later ones must exist for as long as every agent keeps the snapshot as a base (`certain_bases`).
+"""
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import NamedTuple
 
-from agent.model.bucket.retention import certain_starts
+from agent.model.bucket.retention import certain_bases
 from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
 from agent.model.ids import GenerationNumber
 from agent.model.policy import Policy
@@ -23,10 +28,9 @@ FirstChunks = Mapping[SnapshotName, ChunkId]
 
 def needed_chunks(first_chunks: FirstChunks, listed: Sequence[ListedSnapshot], policy: Policy) -> list[ChunkId]:
     """Return those of the first chunks that no agent can have expired before this listing, oldest first."""
-    # `certain_starts` gives the snapshots for which every agent's retention keeps the later chunks too.
     valid = {snapshot.name for snapshot in listed if snapshot.sound}
-    starts = certain_starts(counted_by_retention(listed), policy) & valid
-    return sorted(chunk for name, chunk in first_chunks.items() if name in starts)
+    bases = certain_bases(counted_by_retention(listed), policy) & valid
+    return sorted(chunk for name, chunk in first_chunks.items() if name in bases)
 
 
 def without_expirable(first_chunks: FirstChunks, listed: Sequence[ListedSnapshot], policy: Policy) -> FirstChunks:
@@ -35,7 +39,7 @@ def without_expirable(first_chunks: FirstChunks, listed: Sequence[ListedSnapshot
     A daily snapshot outlives its chunks. After a rise of `keep_hourly` it counts as an hourly one, and would need them.
     """
     counted = counted_by_retention(listed)
-    expirable = counted - certain_starts(counted, policy)
+    expirable = counted - certain_bases(counted, policy)
     return {name: chunk for name, chunk in first_chunks.items() if name not in expirable}
 
 
