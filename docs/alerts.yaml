@@ -159,7 +159,9 @@ groups:
           cloudwatch: cannot-leave
 
       - alert: EtcdAgentBlocked
-        expr: etcd_asg_agent_blocked{reason=~"ignorance|quorum|backoff|veto|exception|rescue|upgrade|volume|hung-instances|member-differs"} == 1
+        expr: >-
+          etcd_asg_agent_blocked{reason=~"ignorance|quorum|backoff|veto|exception|rescue|upgrade|volume|hung-instances|member-differs"} == 1
+          unless (etcd_asg_agent_blocked{reason="rescue"} and on (job) changes(etcd_asg_agent_task_done_entries[5m]) > 0)
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -400,7 +400,8 @@ class Replayer[D: Database]:
         loaded = Replay(database, base, max(database.index, base.raft_index), None, wanted)
         if is_repeat:
             loaded = replace(loaded, database=database.skipping_reads(), doubt=WITHOUT_READS)
-        entries = 0 if isinstance(point, AtRevision) else wanted.end.index - loaded.index  # no header places a revision
+        # No header places a revision. And a snapshot may be beyond `wanted`.
+        entries = 0 if isinstance(point, AtRevision) else max(0, wanted.end.index - loaded.index)
         with self.watch(entries) as on_entries, closing(Stages(self.store, loaded, on_entries)) as stages:
             replay = stages.run(point) if stages.fits_the_snapshot() else None
 

@@ -10,7 +10,7 @@ Changes of the member list are not replayed, so it does not matter whether the m
 import fcntl
 import math
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -34,6 +34,9 @@ CHUNK_BYTES: Final = 64 << 20
 PAGES_SECONDS: Final = 600.0
 """How long a failed rescue searches the original for a damaged page. A task has more time for that than a round."""
 
+REPORT_EVERY = 100
+"""A rescue reports its progress once for so many entries, because a report costs more than an entry."""
+
 
 class DamagedRecords(Refused):
     """The member's database fails the agent's check, although etcd runs with it. It may still have every write."""
@@ -42,11 +45,20 @@ class DamagedRecords(Refused):
         super().__init__(detail, UnknownReason.MALFORMED)
 
 
-def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd, *, is_checked: bool = False) -> ScratchDatabase:
+def rescued_database(
+    files: Rescuable,
+    folder: Path,
+    etcd: ReplayEtcd,
+    on_entries: Callable[[int], None] = lambda _: None,
+    *,
+    is_checked: bool = False,
+) -> ScratchDatabase:
     """Return the rescued database, which lies in this working folder. Raise Refused, Unavailable, Damage or OSError.
 
     Unusable, which is a kind of Refused, means that the member's own database is damaged, and that etcd fails on it.
     DamagedRecords, another kind, means that etcd does not. With `is_checked`, the caller has found no damage there.
+
+    `on_entries` is told how many entries beyond the database's etcd has been sent.
 
     It needs some headroom, and space for one copy unless the filesystem shares blocks, as XFS and Btrfs do. A temporary
     etcd runs even without entries, which proves that the database can be used.
@@ -71,7 +83,7 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd, *, is_che
     # If it runs with that, the disk may still have every write, and only an operator may go on without it.
     damage = None if is_checked else bolt.damage_in_pages(path, math.inf)
     with _checking_the_original(files.database):
-        rescued = replace(copy, is_checked=True).with_entries(entries_as_applied(files))
+        rescued = replace(copy, is_checked=True).with_entries(entries_as_applied(files, on_entries=on_entries))
     if damage is not None:
         rescued.discard()
         raise DamagedRecords(f"etcd runs with this member's data, but may lack keys: {damage}")
@@ -79,7 +91,9 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd, *, is_che
     return rescued
 
 
-def entries_as_applied(files: Rescuable, after: int | None = None) -> Iterator[bytes]:
+def entries_as_applied(
+    files: Rescuable, after: int | None = None, on_entries: Callable[[int], None] = lambda _: None
+) -> Iterator[bytes]:
     """Yield `files.entries` in the form in which the member last applied them. Raise Damage or OSError.
 
     Logins lose their content, as in the log archive. That changes nothing in the database.
@@ -90,11 +104,14 @@ def entries_as_applied(files: Rescuable, after: int | None = None) -> Iterator[b
     database = files.database
     has_skipped_reads = database.index > 0 and skips_reads(database.contents.cluster_version or "")
     last_term = files.end.term
+    last_index = files.end.index
 
     for entry in map(without_login, files.entries(after)):
         _, term, index, _ = entry_header(entry)
         was_repeated = index > database.index and term < last_term
         yield from without_reads([entry]) if has_skipped_reads and was_repeated else [entry]
+        if index > database.index and (index % REPORT_EVERY == 0 or index == last_index):
+            on_entries(index - database.index)
 
 
 @contextmanager

@@ -69,17 +69,17 @@ class Tasks:
         self._restore_tests = RestoreTests(context, bucket, store, etcd, root, archive, paced_by=clock)
         self._prepared = PreparedRescue(self._snapshots, clock, store, root)
 
-    def run(self, task: tasks.Task, on_bytes: OnBytes) -> Manifest | None:
+    def run(self, task: tasks.Task, on_bytes: OnBytes, watch: Watch = unwatched) -> Manifest | None:
         """Run the task to its end. Return the manifest of its snapshot, or None if it has none to report."""
         match task:
             case tasks.TakeSnapshot() | tasks.RescueLog():
-                return self._save(task, on_bytes)
+                return self._save(task, on_bytes, watch)
             case tasks.PrepareRescue():
-                self._prepared.prepare(task, on_bytes)
+                self._prepared.prepare(task, on_bytes, watch)
                 return None
             case tasks.ReplayArchive(end=end):
                 assert self._archive is not None, "without an archive, no round observes one"
-                return self._archive.replay_to_end(end, on_bytes, self._root)
+                return self._archive.replay_to_end(end, on_bytes, self._root, watch)
             case tasks.FetchSource(manifest=manifest):
                 self.fetch(manifest, on_bytes)
                 return manifest
@@ -89,12 +89,12 @@ class Tasks:
                 self._restore(task)
                 return None
             case tasks.RestoreTest(name=name, differing=differing):
-                return self._restore_tests.run(name, on_bytes, differing)
+                return self._restore_tests.run(name, on_bytes, differing, watch)
             case tasks.Defragment(endpoint=endpoint):
                 self._etcd.defragment(endpoint, self._context.quota_bytes)
                 return None
 
-    def _save(self, task: tasks.TakeSnapshot | tasks.RescueLog, on_bytes: OnBytes) -> Manifest:
+    def _save(self, task: tasks.TakeSnapshot | tasks.RescueLog, on_bytes: OnBytes, watch: Watch) -> Manifest:
         """Store a snapshot of the local member, and return its manifest.
 
         A task with `rescued` is a rescue, in one of two forms. `TakeSnapshot` streams from a running etcd that has
@@ -108,7 +108,7 @@ class Tasks:
             self._root.clear_scratch()  # make room for the copy of the data
 
         if isinstance(task, tasks.RescueLog):
-            return self._snapshots.rescue(task.generation, task.rescued, on_bytes)
+            return self._snapshots.rescue(task.generation, task.rescued, on_bytes, watch)
 
         taken = self.take(task.generation, task.origin, task.rescued, on_bytes)
         if task.rescued is None:  # a recovery waits for a rescue, so no housekeeping follows that

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from agent.archive.expiry import expired_chunks
-from agent.archive.replay import Replayer
+from agent.archive.replay import Replayer, Watch, unwatched
 from agent.archive.search import valid_manifests
 from agent.archive.stages import Replay
 from agent.bucket.snapshot_store import SnapshotStore
@@ -56,7 +56,9 @@ class ArchiveTasks:
     scratch: Path  # the working folders are made below it
 
     @contextmanager
-    def replayer(self, on_bytes: OnBytes, root: DataRoot | None = None) -> Iterator[Replayer[ScratchDatabase]]:
+    def replayer(
+        self, on_bytes: OnBytes, root: DataRoot | None = None, watch: Watch = unwatched
+    ) -> Iterator[Replayer[ScratchDatabase]]:
         """Provide a replayer. Its databases are deleted at the end.
 
         `root` is this instance's data root, if the caller has one. If the base snapshot has already been fetched to
@@ -93,7 +95,7 @@ class ArchiveTasks:
                 source = ScratchDatabase.open(self.etcd, path, base.etcd_version, is_checked=True)
                 return source.as_restored(base.start.bump_revision, base.raft_index, base.members)
 
-            yield Replayer(self.chunks, listed, self.manifest, load, self.record)
+            yield Replayer(self.chunks, listed, self.manifest, load, self.record, watch)
 
     def _await_syncs(self) -> None:
         """Wait for the syncs that the stages have only begun. Raise Refused if one has failed."""
@@ -109,7 +111,7 @@ class ArchiveTasks:
         return source
 
     def replay_to_end(
-        self, end: ChunkHeader | UnreadEnd, on_bytes: OnBytes, root: DataRoot | None = None
+        self, end: ChunkHeader | UnreadEnd, on_bytes: OnBytes, root: DataRoot | None = None, watch: Watch = unwatched
     ) -> Manifest | None:
         """Store the newest state that the archive reaches as a snapshot. Return None if a snapshot has it already.
 
@@ -119,7 +121,7 @@ class ArchiveTasks:
         # A replay to the end undoes no stage, and uploads its result while that is still being synced.
         syncs = Syncs()
         in_place = replace(self, etcd=replace(self.etcd, in_place=True, syncs=syncs))
-        with syncs, in_place.replayer(on_bytes, root) as replayer:
+        with syncs, in_place.replayer(on_bytes, root, watch) as replayer:
             replay = replayer.to_end(end)
             if replay is None:
                 return None

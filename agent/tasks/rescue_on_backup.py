@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from agent.archive.replay import Replayer
+from agent.archive.replay import Replayer, Watch
 from agent.archive.search import archive_end, map_for_recovery, newest_manifests
 from agent.etcd.files.rescuable import Rescuable
 from agent.host.rescue import entries_as_applied
@@ -25,7 +25,7 @@ from agent.tasks.runner import OnBytes
 
 
 def rescue_on_backup(
-    archive: ArchiveTasks, generation: GenerationNumber, files: Rescuable, to: Path, on_bytes: OnBytes
+    archive: ArchiveTasks, generation: GenerationNumber, files: Rescuable, to: Path, on_bytes: OnBytes, watch: Watch
 ) -> None:
     """Write the rescued database to the path `to`. Raise Refused, Unavailable, Damage or OSError.
 
@@ -33,7 +33,7 @@ def rescue_on_backup(
     """
     failures = []
     in_place = replace(archive, etcd=replace(archive.etcd, in_place=True))
-    with in_place.replayer(on_bytes) as replayer:
+    with in_place.replayer(on_bytes, watch=watch) as replayer:
         # The newest snapshots may be of this member, and have its damage. So try older ones too.
         for base, last_chunk in _backups(replayer, generation, files):
             try:

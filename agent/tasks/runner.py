@@ -8,12 +8,14 @@ import logging
 import os
 import subprocess
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
+from typing import Any
 
+from agent.archive.replay import Watch
 from agent.bucket.snapshot_damage import DamagedSnapshot
 from agent.interfaces import Clock
 from agent.model.bucket.snapshot import Manifest
@@ -28,8 +30,8 @@ log = logging.getLogger(__name__)
 OnBytes = Callable[[int], None]
 """A function that a task calls with the number of bytes that it has processed so far."""
 
-TaskFunction = Callable[[Task, OnBytes], Manifest | None]
-"""A function that runs a task, reports the bytes processed, and returns the snapshot's manifest if there is one."""
+TaskFunction = Callable[[Task, OnBytes, Watch], Manifest | None]
+"""A function that runs a task, reports its bytes and entries, and returns the snapshot's manifest if there is one."""
 
 BACKGROUND_NICE = 19
 """The nice value of a restore test: Linux's lowest priority."""
@@ -111,7 +113,7 @@ class ThreadTaskRunner:
         A failure is `final` only if it is `Unusable`, a proof against the data. A recovery may then skip that source.
         """
         try:
-            manifest = self._run_task(task, partial(self._record_progress, task))
+            manifest = self._run_task(task, partial(self._record_bytes, task), partial(self._watch_replay, task))
         except (Unavailable, Refused) as trouble:
             return TaskEnded(
                 task,
@@ -128,11 +130,21 @@ class ThreadTaskRunner:
             )
         return TaskEnded(task, since, self._clock.now(), manifest=manifest)
 
-    def _record_progress(self, task: Task, bytes_done: int) -> None:
+    def _record_bytes(self, task: Task, done: int) -> None:
+        self._record_progress(task, bytes_done=done)
+
+    @contextmanager
+    def _watch_replay(self, task: Task, known: int) -> Iterator[Callable[[int], None]]:
+        """Count the entries of a replay. The count stays afterwards, until the task ends or begins another replay."""
+        self._record_progress(task, entries_done=0, entries_known=known)
+        yield lambda done: self._record_progress(task, entries_done=done)
+
+    def _record_progress(self, task: Task, **counts: Any) -> None:
         """Update the progress that the rounds see. That of an unseen restore test is dropped."""
         with self._lock:
             if isinstance(self._state, TaskRunning) and self._is_current(task):
-                self._state = replace(self._state, bytes_done=bytes_done)
+                moving = self._clock.now() - self._state.since
+                self._state = replace(self._state, moving_seconds=moving.total_seconds(), **counts)
 
     def _is_current(self, task: Task) -> bool:
         """Return whether the state describes this task, and not one that began beside a restore test."""

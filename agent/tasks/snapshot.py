@@ -15,6 +15,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from agent.archive.replay import Watch, unwatched
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.bucket.snapshot_stream import Uploaded
 from agent.etcd.client import EtcdClient
@@ -287,7 +288,13 @@ class SnapshotTasks:
         return compact_revision
 
     def rescue(
-        self, generation: GenerationNumber, rescued: Rescued, on_bytes: OnBytes, *, commit: bool = True
+        self,
+        generation: GenerationNumber,
+        rescued: Rescued,
+        on_bytes: OnBytes,
+        watch: Watch = unwatched,
+        *,
+        commit: bool = True,
     ) -> Manifest:
         """Store a snapshot of the member's whole raft log, including its uncommitted entries.
 
@@ -305,7 +312,7 @@ class SnapshotTasks:
             if not commit and not rescued.is_in(inspection):
                 raise Unavailable(UnknownReason.FAILED, f"the raft log has changed since {what} was reported")
 
-            database = self._apply_log(generation, files, folder, on_bytes)
+            database = self._apply_log(generation, files, folder, on_bytes, watch)
             if rescued.may_lack_writes:
                 keyless_leases.drop(database)
             bolt.check_pages(database)  # a temporary etcd has written to it, and a record will name these bytes
@@ -337,18 +344,20 @@ class SnapshotTasks:
         return manifest
 
     def _apply_log(
-        self, generation: GenerationNumber, files: rescuable.Rescuable, folder: Path, on_bytes: OnBytes
+        self, generation: GenerationNumber, files: rescuable.Rescuable, folder: Path, on_bytes: OnBytes, watch: Watch
     ) -> Path:
         """Apply the raft log to a copy of the database or, if that is damaged, to a backup. Return the result."""
+        etcd = ReplayEtcd(self._context.binary, self._context.timing_flags)
         try:
-            return rescued_database(files, folder, ReplayEtcd(self._context.binary, self._context.timing_flags)).path
+            with watch(max(0, files.end.index - files.database.index)) as on_entries:
+                return rescued_database(files, folder, etcd, on_entries).path
         except (DamagedRecords, Unusable) as damage:
             if self._archive is None:
                 raise
 
             result = folder / "on-backup.db"
             try:
-                rescue_on_backup(self._archive, generation, files, result, on_bytes)
+                rescue_on_backup(self._archive, generation, files, result, on_bytes, watch)
             except Refused as failure:
                 # The kind of damage decides whether the recovery goes on without this disk, or waits for an operator.
                 why = f"{damage}, and no backup can replace it ({failure})"

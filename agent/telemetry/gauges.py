@@ -431,6 +431,18 @@ ROUND_GAUGES = (
         initial=0,
     ),
     RoundGauge(
+        "task_done_entries",
+        "Raft entries that the running task has replayed; 0 if idle.",
+        lambda observed, _: observed.work.entries_done if isinstance(observed.work, TaskRunning) else 0,
+        initial=0,
+    ),
+    RoundGauge(
+        "task_known_entries",
+        "Raft entries that the running task has to replay in all; 0 if it has begun no replay.",
+        lambda observed, _: observed.work.entries_known if isinstance(observed.work, TaskRunning) else 0,
+        initial=0,
+    ),
+    RoundGauge(
         "drill_last_timestamp_seconds",
         "Unix time of the last restore test; 0 if none.",
         lambda observed, _: _of_restore_test(

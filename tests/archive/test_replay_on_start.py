@@ -69,6 +69,7 @@ def replays_exactly(version: EtcdVersion, rig: ArchiveRig, record: GenerationRec
     with rig.archive.replayer(lambda _: None) as replayer:
         assert replayer.to_point(AtRevision(early)).database.revision == early
     made = rig.run(ReplayArchive(end, start.name))
+    assert rig.has_counted_a_whole_replay
     assert data_in(rig.root.source_snapshot(made.sha256)) == data_in(live)
     assert (made.name.generation, made.name.revision) == (record.generation, early + 4)
     assert (made.replayed.is_on_start, made.replayed.stopped) == (True, "")

@@ -80,6 +80,7 @@ class TaskRig:
         self.bucket = S3Bucket(self.objects)
         self.store = SnapshotStore(self.objects)
         self.chunks = S3ChunkStore(self.objects)
+        self.replays: list[tuple[int, int]] = []  # the entries done and known, of each replay in the last `run`
         self.wire(SystemClock())
 
     def wire(self, clock: SystemClock) -> None:
@@ -118,7 +119,21 @@ class TaskRig:
         return damaged
 
     def run(self, task: Task) -> Manifest | None:
-        return self.tasks.run(task, lambda _: None)
+        self.replays = []
+        return self.tasks.run(task, lambda _: None, self._watch)
+
+    @contextmanager
+    def _watch(self, known: int) -> Iterator[Callable[[int], None]]:
+        def on_entries(done: int) -> None:
+            self.replays[-1] = (done, known)
+
+        self.replays.append((0, known))
+        yield on_entries
+
+    @property
+    def has_counted_a_whole_replay(self) -> bool:
+        done, known = self.replays[-1]
+        return done == known > 0
 
     @property
     def left_in_scratch(self) -> list[str]:

@@ -574,3 +574,19 @@ tests:
       - expr: count by (job) (count_over_time(ALERTS{alertname="EtcdLogArchiveBehind"}[50m]))
         eval_time: 50m
         exp_samples: [{labels: '{job="failing"}', value: 1}, {labels: '{job="slow"}', value: 1}]
+
+  - name: agents that wait for a replay which moves for 30 minutes, and then stands still
+    interval: 1m
+    input_series:
+      - {series: 'etcd_asg_agent_blocked{job="prod",instance="a",reason="rescue"}', values: '1x60'}
+      - {series: 'etcd_asg_agent_blocked{job="prod",instance="b",reason="rescue"}', values: '1x60'}
+      - {series: 'etcd_asg_agent_blocked{job="prod",instance="c",reason="ignorance"}', values: '1x60'}
+      - {series: 'etcd_asg_agent_blocked{job="other",instance="d",reason="rescue"}', values: '1x60'}
+      - {series: 'etcd_asg_agent_task_done_entries{job="prod",instance="a"}', values: '0+1000x30 30000x29'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="EtcdAgentBlocked",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="c"}', value: 1}, {labels: '{instance="d"}', value: 1}]
+      - expr: count(ALERTS{alertname="EtcdAgentBlocked",alertstate="firing"})
+        eval_time: 55m
+        exp_samples: [{labels: '{}', value: 4}]

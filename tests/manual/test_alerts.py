@@ -164,7 +164,7 @@ def test_runbook_and_rules_have_the_same_alerts() -> None:
 
 def test_every_wait_has_an_alert() -> None:
     """The alert for a hold uses its own metric."""
-    waited = re.findall(r'etcd_asg_agent_blocked\{reason=~?"([^"]*)"\}', ALERTS.read_text(encoding="utf-8"))
+    waited = re.findall(r'etcd_asg_agent_blocked\{reason=~?"([^"]*)"\} == 1', ALERTS.read_text(encoding="utf-8"))
     named = [reason for each in waited for reason in each.split("|")]
     assert sorted(named) == sorted(each.value for each in Blocker if each is not Blocker.HOLD)
 

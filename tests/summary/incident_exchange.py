@@ -18,6 +18,7 @@ from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.model.bucket.snapshot import RestoreTestResult
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Reason
+from agent.model.decision.tasks import ReplayArchive, TaskRunning
 from agent.model.known import Unknown, UnknownReason
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer, AgentView
@@ -87,7 +88,17 @@ def no_quorum_before_the_first_snapshot(scene):
     scene.listing = ex.fleet(*map(ex.instance, (A, B, C)))
 
 
+def long_replay(scene):
+    work = TaskRunning(ReplayArchive(header(), ex.snapshot_name()), scene.now, 20480)
+    if hasattr(work, "entries_known"):
+        work = replace(work, entries_done=1200, entries_known=1_728_000, moving_seconds=5.0)
+    scene.plays(ex.a_lost_three(A).seeing(work=work))
+    scene.plays(ex.a_lost_three(B))
+    scene.answers = dict.fromkeys((A, B, C), ex.SILENT)
+
+
 INCIDENTS = (
+    long_replay,
     stopped_member,
     disk_about_to_end,
     no_quorum,

@@ -76,6 +76,11 @@ def test_each_counts_the_log_archive_before_the_first_snapshot(released, reader_
     assert understood["no_quorum_before_the_first_snapshot"]["summary"]["backups"]["saved_by_archive_alone"]
 
 
+def test_the_last_release_shows_the_entries_of_a_replay_from_our_summary(released):
+    screen = run(released, "read", run(CHECKOUT, "write"))["long_replay"]["screen"]
+    assert "1,200 of 1,728,000 entries" in " ".join(" ".join(screen).split())
+
+
 def test_the_last_release_reads_a_view_and_a_summary_with_refused_clients(released):
     served = run(CHECKOUT, "write")
     del served["version"]

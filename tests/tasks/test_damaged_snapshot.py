@@ -209,7 +209,7 @@ def test_what_this_instance_lacks_is_no_proof_against_a_snapshot(
     def during_the_download(_: int) -> None:
         raise OSError(errno.ENOSPC, "No space left on device") if lack == "space" else MemoryError
 
-    runner = ThreadTaskRunner(lambda task, _: rig.tasks.run(task, during_the_download), SystemClock())
+    runner = ThreadTaskRunner(lambda task, *_: rig.tasks.run(task, during_the_download), SystemClock())
     runner.begin(task)
     wait_until(lambda: isinstance(runner.state(), TaskEnded), "the task does not end")
 

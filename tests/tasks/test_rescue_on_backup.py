@@ -65,6 +65,17 @@ def test_the_backups_and_the_raft_log_give_every_write(rig: ArchiveRig, etcd_run
     else:
         database.write_bytes(database.read_bytes().replace(b"\x0a\x05first", b"\x0a\x7ffirst"))
     assert data_in(rescued(rig)) == sound
+    assert len(rig.replays) == 2, "of the raft log, and then of the log archive"
+    assert rig.has_counted_a_whole_replay
+
+
+def test_a_rescue_counts_the_entries_that_the_database_lacks(rig: ArchiveRig, tmp_path: Path) -> None:
+    lagging = shutil.copy(stop(rig), tmp_path / "lagging.db")
+    rig.server.start([rig.server])
+    wait_until(rig.server.healthy, "etcd does not serve")
+    shutil.copy(lagging, stop(rig))
+    rescued(rig)
+    assert rig.has_counted_a_whole_replay
 
 
 def test_a_snapshot_that_has_inherited_the_damage_is_passed_over(rig: ArchiveRig) -> None:

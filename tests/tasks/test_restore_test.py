@@ -208,6 +208,7 @@ def test_the_replay_ends_at_the_copy_of_the_member(rig: ArchiveRig) -> None:
     rig.etcd = Overtaken()
     rewire(rig)
     assert record_of(rig, manifest).detail.endswith(f"after the replay, {MATCH} 6 are as on m1")
+    assert rig.has_counted_a_whole_replay
 
 
 def test_a_snapshot_that_is_cut_short_fails_without_the_advice_to_restore(rig: ArchiveRig) -> None:

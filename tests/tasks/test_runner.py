@@ -2,6 +2,7 @@
 
 import os
 import threading
+import time
 from collections.abc import Callable
 
 import pytest
@@ -33,7 +34,7 @@ def task_runner(function: TaskFunction) -> ThreadTaskRunner:
 def test_a_running_task_reports_progress_and_blocks_others() -> None:
     go_on = threading.Event()
 
-    def function(_: Task, on_bytes: Callable[[int], None]) -> None:
+    def function(_: Task, on_bytes: Callable[[int], None], _watch: object) -> None:
         on_bytes(4096)
         assert go_on.wait(10)
 
@@ -50,6 +51,26 @@ def test_a_running_task_reports_progress_and_blocks_others() -> None:
     assert ended(runner).trouble is None
 
 
+def test_a_replay_reports_its_entries_and_for_how_long_it_has_moved() -> None:
+    seen = []
+
+    def function(_, on_bytes, watch):
+        for known in (50, 70):  # the second is on an older snapshot
+            with watch(known) as on_entries:
+                seen.append(runner.state())
+                on_entries(30)
+        time.sleep(0.02)
+        on_bytes(4096)
+        seen.append(runner.state())
+
+    runner = task_runner(function)
+    runner.begin(TASK)
+    assert ended(runner).trouble is None
+    counts = [(state.bytes_done, state.entries_done, state.entries_known) for state in seen]
+    assert counts == [(0, 0, 50), (0, 0, 70), (4096, 30, 70)]
+    assert seen[-1].moving_seconds >= 0.01
+
+
 @pytest.mark.parametrize(
     ("error", "why", "final"),
     [
@@ -63,7 +84,7 @@ def test_a_running_task_reports_progress_and_blocks_others() -> None:
     ids=["transient", "proof", "a lost race", "unexplained", "local fault", "bug"],
 )
 def test_any_error_is_reported_and_the_next_task_can_begin(error: Exception, why: UnknownReason, final: bool) -> None:
-    def function(_: Task, __: object) -> None:
+    def function(_: Task, __: object, _watch: object) -> None:
         raise error
 
     runner = task_runner(function)
@@ -79,7 +100,7 @@ def test_a_restore_test_blocks_no_other_task() -> None:
     """A last snapshot must not wait for it. A second restore test never runs beside it."""
     tested, go_on = list[Task](), threading.Event()
 
-    def function(task: Task, on_bytes: Callable[[int], None]) -> None:
+    def function(task: Task, on_bytes: Callable[[int], None], _watch: object) -> None:
         if isinstance(task, RestoreTest):
             tested.append(task)
             assert go_on.wait(10)
@@ -106,7 +127,7 @@ def test_a_restore_test_that_failed_beside_another_task_is_reported_before_the_n
     """Each one fetches the whole database, so the agent must see the failure and back off."""
     tested, fail, go_on = list[Task](), threading.Event(), threading.Event()
 
-    def function(task: Task, _: object) -> None:
+    def function(task: Task, _: object, _watch: object) -> None:
         if isinstance(task, RestoreTest):
             tested.append(task)
             assert fail.wait(10)
@@ -128,7 +149,7 @@ def test_a_restore_test_that_failed_beside_another_task_is_reported_before_the_n
 def test_only_a_restore_test_runs_at_background_priority() -> None:
     seen: dict[type, int] = {}
 
-    def function(task: Task, _: object) -> None:
+    def function(task: Task, _: object, _watch: object) -> None:
         seen[type(task)] = os.getpriority(os.PRIO_PROCESS, threading.get_native_id())
 
     runner = task_runner(function)

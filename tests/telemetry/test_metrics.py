@@ -132,7 +132,7 @@ def test_before_the_first_round_facts_are_unknown_and_counts_are_zero(metrics: M
     zero = {family.name for family in ours(metrics) if {each.value for each in family.samples} == {0}}
     assert {name.removeprefix("etcd_asg_agent_") for name in zero} == {
         *("decisions", "decision", "blocked", "needs_human", "needs_human_reason", "vetoes", "exceptions"),
-        *("task", "task_done_bytes", "tasks", "etcd_version_advice"),
+        *("task", "task_done_bytes", "task_done_entries", "task_known_entries", "tasks", "etcd_version_advice"),
         *("loop_seconds", "last_successful_loop_timestamp_seconds"),
     }
     for family in ours(metrics):

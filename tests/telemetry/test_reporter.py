@@ -146,9 +146,11 @@ def test_a_task_is_shown_while_it_runs_and_logged_once_when_it_ends(
     failed = TaskEnded(task, NOW, late, Unknown(UnknownReason.THROTTLED, "slow down"))
     done = replace(failed, at=late + timedelta(seconds=5), trouble=None, manifest=cluster.manifest())
     with caplog.at_level(logging.INFO):
-        reporter.report_round(round_of(replace(HEALTHY, work=TaskRunning(task, NOW, 7))))
+        reporter.report_round(round_of(replace(HEALTHY, work=TaskRunning(task, NOW, 7, 8, 9))))
         assert metric_value(metrics, "task", task="TakeSnapshot") == 1
         assert metric_value(metrics, "task_done_bytes") == 7
+        assert metric_value(metrics, "task_done_entries") == 8
+        assert metric_value(metrics, "task_known_entries") == 9
         for work in (failed, failed, done, done):
             reporter.report_round(round_of(replace(HEALTHY, work=work)))
     assert metric_value(metrics, "task", task="TakeSnapshot") == 0

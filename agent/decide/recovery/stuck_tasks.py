@@ -12,7 +12,6 @@ from agent.model.decision.names import external_name
 from agent.model.decision.reasons import Reason
 from agent.model.decision.tasks import RestoreTest, TaskEnded, TaskRunning
 from agent.model.faults import NEEDS_REPAIR
-from agent.model.units import size
 
 FAILURES_BEFORE_ALERT = 3
 """Failures in a row, for a cause that may pass by itself, such as a timeout."""
@@ -23,7 +22,7 @@ FIX_CAUSE = repair(
 
 
 def describe_progress(work: TaskRunning) -> str:
-    return f"{plain_names.activity(external_name(work.task))}, {size(work.bytes_done)} so far"
+    return plain_names.progress(external_name(work.task), work.bytes_done, work.entries_done, work.entries_known)
 
 
 def alert_if_stuck(s: Situation, *way_out: Step) -> Decision | None:

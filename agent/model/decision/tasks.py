@@ -135,6 +135,9 @@ class TaskRunning:
     task: Task
     since: datetime
     bytes_done: int = 0  # of the database, uncompressed
+    entries_done: int = 0  # the raft entries that a replay has sent to its temporary etcd, which lags by at most 16 MiB
+    entries_known: int = 0  # all that the replay is to apply; 0: the task has begun no replay
+    moving_seconds: float = 0.0  # from its start to its last progress
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,7 @@ from agent.model.decision import plain_names
 from agent.model.decision.advice import Do
 from agent.model.etcd.cluster import quorum_of
 from agent.model.known import UnknownReason, cause_in_words
-from agent.model.units import counted, size, timestamp_in
+from agent.model.units import counted, timestamp_in
 from agent.summary.display.document import hint_in, summary_in
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import HandoverPhase, Health, Summary
@@ -131,7 +131,8 @@ def _running_task(observation: Mapping[str, Any]) -> list[str]:
     work = observation.get("work") or {}
     if work.get("state") != "working":
         return []
-    return [f"{plain_names.activity(work['task'])}, {size(work['bytes_done'])} so far"]
+    entries = work.get("entries_done", 0), work.get("entries_known", 0)  # an agent of 0.8.0 counts none
+    return [plain_names.progress(work["task"], work["bytes_done"], *entries)]
 
 
 def unknown_facts(

@@ -35,6 +35,7 @@ from agent.model.bucket.member_instance import instance_of
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.names import external_name, runbook_entry
+from agent.model.decision.tasks import RestoreTest, TaskEnded, TaskState, blocking_task
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of, voter_target
 from agent.model.etcd.members import MemberEntry
 from agent.model.etcd.risky_flags import ISSUED_KEYS, risky_flags
@@ -206,6 +207,8 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         version=policy.agent_version,
         at=observed.wall,
         activity=_activity(round_.decision),
+        task=_running_task(observed.work),
+        task_seconds=_moving_seconds(observed.work),
         quorum=has_quorum,
         quota_bytes=observed.quota_in_force(policy),
         no_quorum_since=observed.dated(memory.cluster.no_quorum_since),
@@ -389,6 +392,22 @@ def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
         lacks_chunks=lacks_chunks,
         saved_at=observed.dated(shipping.saved_at),
     )
+
+
+def _running_task(work: TaskState) -> views.RunningTask | None:
+    running = blocking_task(work)
+    if running is None:
+        return None
+    name = external_name(running.task)
+    return views.RunningTask(name, running.bytes_done, running.entries_done, running.entries_known)
+
+
+def _moving_seconds(work: TaskState) -> float:
+    """Return for how long the running task has made progress, or how long the last one took to succeed."""
+    if isinstance(work, TaskEnded) and work.trouble is None and not isinstance(work.task, RestoreTest):
+        return (work.at - work.since).total_seconds()
+    running = blocking_task(work)
+    return 0.0 if running is None else running.moving_seconds
 
 
 def _activity(decision: Decision) -> Activity:

@@ -59,4 +59,10 @@ MUTANTS = (
         "test_the_alert_about_a_missing_volume_has_no_step_for_one_that_is_still_reported",
         sets("_alert_on_missing_volumes", "foresee", "True"),
     ),
+    Mutant(
+        "a-moving-replay-is-overdue",
+        "Status tells the operator to stop waiting for a replay that would have saved every write.",
+        "test_a_moving_replay_is_shown_and_awaited",
+        sets("_of_lost_generation", "moving", "timedelta(0)"),
+    ),
 )
