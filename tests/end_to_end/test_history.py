@@ -112,7 +112,7 @@ def test_a_viewer_reads_the_whole_story_after_all_instances_are_lost(make_produc
         only(changes, f"^{victim.id} removed its own member {first_member}: etcd exited .* damaged"),
         only(changes, f"^{victim.id} asked Auto Scaling to replace it: etcd exited .* damaged"),
         only(changes, f"^{successor} is now a voter"),
-        only(changes, rf"^`give-back` wrote 2 of 2 keys back from the log archive .* \(by {OPERATOR}\)"),
+        only(changes, rf"^`give-back` wrote 2 of 2 keys back from the log archive .* lost at .* \(by {OPERATOR}\)"),
         only(changes, "^last backed-up write of generation 1"),
         only(changes, f"generation 1 had lost its quorum; {', '.join(sorted(lost))} were terminated$"),
         only(changes, "^generation 2 was created after the quorum was lost"),

@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 
+from agent.model.arrivals import changes_in
 from agent.model.change import Absence, Event
 from agent.model.host.sign_of_life import SignOfLife
 from agent.model.round import Round
@@ -39,6 +40,12 @@ def test_a_boot_and_the_return_are_recorded_once() -> None:
     )
     assert (back.at, back.absence) == (NOW + timedelta(seconds=3.5), Absence(LAST.at, NOW, TERM - 1, TERM, 3))
     assert sign == replace(LAST, at=NOW + timedelta(seconds=4), boot_id=ex.me(B).boot_id, term=TERM)
+
+
+def test_the_sign_and_the_absence_are_read_as_they_were_stored() -> None:
+    changes, sign = play(LAST, DOWN, SERVES)
+    assert SignOfLife.from_json(sign.to_json()) == sign
+    assert list(changes_in({"changes": [change.to_document() for change in changes]})) == changes
 
 
 def test_a_restart_of_only_the_agent_is_no_absence() -> None:

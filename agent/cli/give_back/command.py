@@ -15,14 +15,14 @@ import re
 import threading
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 
 from agent.cli.give_back.comparison import Choice, Comparison, Leases
 from agent.cli.give_back.deletions import Deletions
 from agent.cli.give_back.key_client import KeyClient
 from agent.cli.give_back.kubernetes import ROOT, Namespace
-from agent.cli.give_back.listing import list_deletions
+from agent.cli.give_back.listing import archived_at, list_deletions
 from agent.cli.give_back.members import Members
 from agent.cli.give_back.namespace import Plan, current_namespace
 from agent.cli.give_back.newer_state import Newer
@@ -44,6 +44,7 @@ from agent.cli.past.point_argument import (
     point_argument,
     selector_argument,
 )
+from agent.cli.past.states import Copy
 from agent.cli.shared import console
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
 from agent.cli.shared.exit_codes import EXIT_INTERRUPTED
@@ -57,7 +58,7 @@ from agent.model.commands import PROGRAM, command_line
 from agent.model.faults import CallError, NothingChanged, Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
-from agent.model.units import counted
+from agent.model.units import counted, timestamp
 from agent.system import signals
 from agent.system.clock import SystemClock
 from agent.system.quoting import abridged, quoted
@@ -252,12 +253,12 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
             return 0
 
         # 6. Write. Ctrl-C only sets `stop`, so that the outcome of the current batch is still found out.
+        origin = _origin(past, found.copy, index.revision)
         writer = Writer(index, members, deletions, compared_at=revision, leases=choice.leases, family=family)
         stop = members.stop
         with signals.set_by_signals(stop):
             outcomes = writer.run(filter(choice.selects, comparison), args.rate, members.clock, stop.is_set)
             repeat = _how_to_repeat(found.copy.option(index.revision), choice)
-            origin = found.copy.describe(index.revision)
             return _write_and_report(outcomes, sum(map(choice.selects, comparison)), repeat, stop, origin)
 
 
@@ -313,6 +314,20 @@ def _command(args: argparse.Namespace, source: str) -> str:
     return " ".join([command_line(PROGRAM, "give-back", options=same_cluster(args)), *words, *flags, source])
 
 
+def _origin(past: Past, copy: Copy, revision: int) -> str:
+    """Describe the source for `history`, with the time at which the keys were lost if the log archive knows it."""
+    next_write_at = None
+    with suppress(CallError):  # the time is not worth a failure
+        # After a rollback, the log archive's revisions stand for other writes than those that followed this state.
+        is_undone = any(listed.undone for listed in past.snapshots.listed if listed.name == copy.base.name)
+        if not is_undone and not copy.is_before_rollback:
+            next_write_at = archived_at(past.chunks, copy, revision + 1)
+
+    # The searches give the state just before the deletion. An operator may name an earlier one.
+    when = "" if next_write_at is None else f"; they were lost at about {timestamp(next_write_at)}, or later"
+    return copy.describe(revision) + when
+
+
 def _how_to_repeat(source: str, choice: Choice) -> str:
     loses = "; --overwrite then also replaces what clients have written since" if choice.overwrite else ""
     return f"to do the rest, run it again with {source}{loses}"
@@ -365,5 +380,5 @@ def _record(counts: Counter[Outcome], total: int, origin: str) -> None:
     written = counts[Outcome.WRITTEN]
     unknown = counts[Outcome.UNKNOWN]
     if written or unknown:
-        perhaps = f", and perhaps {unknown:,} more" if unknown else ""
-        changed("give-back", f"`give-back` wrote {written:,} of {counted(total, 'key')} back from {origin}{perhaps}")
+        perhaps = f", and perhaps {unknown:,} more," if unknown else ""
+        changed("give-back", f"`give-back` wrote {written:,} of {counted(total, 'key')} back{perhaps} from {origin}")

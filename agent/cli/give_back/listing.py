@@ -108,7 +108,7 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
         shown = {*deletions[:SHOWN], *largest}
         for deletion in sorted(shown, reverse=True):
             # A database has no times. If the log archive cannot date the deletion, the state's own time is a bound.
-            deleted_by = _archived_at(past.chunks, copy, deletion.last) or index.as_of
+            deleted_by = archived_at(past.chunks, copy, deletion.last) or index.as_of
             listed.append(_show(deletion, deleted_by, command(copy.option(deletion.first - 1))))
         if len(deletions) > len(shown):
             console.say(f"Not shown: {counted(len(deletions) - len(shown), 'deletion')} of no more keys than these.")
@@ -141,7 +141,7 @@ def _may_delete(prefixes: tuple[bytes, ...], entry: bytes) -> bool:
     return any(deletion.key.startswith(prefixes) or any(map(deletion.covers, prefixes)) for deletion in deletions)
 
 
-def _archived_at(chunks: ChunkStore, copy: Copy, revision: int) -> datetime | None:
+def archived_at(chunks: ChunkStore, copy: Copy, revision: int) -> datetime | None:
     """Return the time of the first chunk that is known to have the revision, or None if that cannot be found.
 
     That chunk follows the last one whose header has an earlier revision. If no such earlier chunk exists any more, the

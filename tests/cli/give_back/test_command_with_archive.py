@@ -17,6 +17,7 @@ from agent.cli.give_back.source import Past
 from agent.cli.keys.download import NamedSnapshot
 from agent.cli.main import parser_for
 from agent.model.bucket.log_archive import AtTime
+from agent.model.units import timestamp
 from agent.settings import loading
 from agent.wiring.clients import Wiring
 from tests.cli.give_back.dialogue import asked
@@ -295,6 +296,20 @@ def test_the_advice_for_an_earlier_namespace_names_no_revision_that_a_recovery_u
     rig.keys.snapshot()
     rig.recovered_to(kept)
     assert f"you want that one, pass --at {kept}." in rig.shop("--dry-run").out
+
+
+def test_the_history_has_the_time_of_the_deletion(rig: Rig) -> None:
+    rig.archive.begin()
+    revision = rig.keys.put(SHOP)
+    rig.archive.ship()
+    rig.delete_shop()
+    deleted_at = rig.archive.ship().at
+    rig.keys.put(ELSEWHERE)
+    rig.archive.ship()
+    assert rig.shop().code == 0
+
+    (batch,) = Wiring(loading.load(rig.keys.config)).recorded.newest(9).batches
+    assert batch.changes[0].text.endswith(f"{revision}; they were lost at about {timestamp(deleted_at)}, or later")
 
 
 def test_a_history_from_before_a_rollback_is_given_back_only_by_its_time(rig: Rig) -> None:
