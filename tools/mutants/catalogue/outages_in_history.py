@@ -10,7 +10,7 @@ MUTANTS = (
         "absences-overlap-by-time-alone",
         "A quick rolling reboot shows as an outage.",
         ABSENCES,
-        replaces("spans_the_end_of", "... < ... <= ...", "True"),
+        replaces("_Return.spans_the_end_of", "... < ... <= ...", "True"),
     ),
     Mutant(
         "a-stale-sign-of-life-proves-an-outage",
