@@ -28,5 +28,6 @@ def shortages(needs: Iterable[Need]) -> Iterator[str]:
         needed_mb = sum(need.size_mb for need in on_one_disk)
         free_mb = shutil.disk_usage(on_one_disk[0].nearest_existing).free // 10**6
         if free_mb < needed_mb:
-            folders = " and ".join(dict.fromkeys(str(need.folder) for need in on_one_disk))
+            *others, last = dict.fromkeys(str(need.folder) for need in on_one_disk)
+            folders = f"{', '.join(others)} and {last}" if others else last
             yield f"the disk of {folders} has {free_mb} MB free, and needs {needed_mb} MB: free some space there"

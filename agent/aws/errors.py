@@ -43,6 +43,7 @@ from agent.model.commands import advised
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import Denial, UnknownReason
+from agent.model.units import all_of
 from agent.system.clock import SystemClock
 
 # ---- AWS's error codes and messages ----------------------------------------------------------------------------------
@@ -583,7 +584,7 @@ def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
             for permission in PERMISSIONS
             if permission.only is need.only and action in permission.actions
         ]
-        return f"{' and '.join(sids)} from {advised('iam-policy')}", ""
+        return f"{all_of(sids)} from {advised('iam-policy')}", ""
     if need is not None and need.on is Resource.INSTANCES:  # without its grant, a start may succeed and boot nothing
         return f"{need.sid} and GrantBootKeys from {advised('iam-policy')}", ""
     if need is not None and need.on is Resource.METRICS:

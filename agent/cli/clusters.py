@@ -27,6 +27,7 @@ from agent.model.aws.fleet import Fleet
 from agent.model.faults import CallError, try_read
 from agent.model.known import Unknown
 from agent.model.settings.named_cluster import TaggedCluster
+from agent.model.units import all_of
 from agent.settings import loading, published
 from agent.settings.problems import SettingsError
 from agent.summary.display import overview
@@ -88,7 +89,7 @@ def show_clusters(args: argparse.Namespace) -> int:
 
 def _without_bucket(name: str, groups: Sequence[str]) -> Overview:
     """Return the line of a cluster whose groups do not name its bucket, with the way to fix that."""
-    fix = f"add the tag {BUCKET_TAG} to {' and '.join(groups)}"
+    fix = f"add the tag {BUCKET_TAG} to {all_of(groups)}"
     return overview.of_failure(name, None, f"its bucket is unknown: {fix}. Until then, use `status --config FILE`")
 
 

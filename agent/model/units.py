@@ -1,15 +1,30 @@
-"""Prints counts, durations, sizes and times for people.
+"""Prints counts, lists, durations, sizes and times for people.
 
 A printed duration, size or time is also a valid value of an option or a setting, so keep it readable by those.
 JSON, metrics and stored documents have formats of their own.
 """
 
+from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 
 
 def counted(count: int, one: str, several: str = "") -> str:
     """Return the number with the words that agree with it. By default, `several` is `one` with an s."""
     return f"{count:,} {one if count == 1 else several or one + 's'}"
+
+
+def all_of(words: Iterable[str]) -> str:
+    """Return "a", "a and b" or "a, b and c", or "" for no words."""
+    return _listed(list(words), "and")
+
+
+def one_of(words: Iterable[str]) -> str:
+    """Return "a", "a or b" or "a, b or c", or "" for no words."""
+    return _listed(list(words), "or")
+
+
+def _listed(words: list[str], conjunction: str) -> str:
+    return f"{', '.join(words[:-1])} {conjunction} {words[-1]}" if len(words) > 1 else "".join(words)
 
 
 def duration(length: timedelta) -> str:

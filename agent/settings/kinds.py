@@ -19,6 +19,7 @@ from typing import Protocol
 
 from agent.model.limits import SETTING_ENTRIES, SETTING_TEXT
 from agent.model.quantities import NotAQuantity, read_duration, read_size
+from agent.model.units import one_of
 from agent.model.window import NotAWindow, Window
 from agent.settings import toml as settings_toml
 
@@ -114,7 +115,7 @@ class Choice:
 
     @property
     def expected(self) -> str:
-        return " or ".join(f'"{word}"' for word in self.words)
+        return one_of(f'"{word}"' for word in self.words)
 
     def read(self, raw: object) -> str:
         known = {word.lower(): word for word in self.words} | dict(self.aliases)

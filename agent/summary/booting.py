@@ -16,6 +16,7 @@ from datetime import datetime, timedelta
 from agent.decide.lifecycle.revival.progress import Progress
 from agent.model.aws.fleet import BOOTS_WITHIN, SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.decision.advice import Do, Step
+from agent.model.units import all_of
 from agent.summary.evidence import RECENT, Evidence
 from agent.summary.revivals import attempt_on, under_way
 from agent.summary.values import AgentState, EtcdState, Row, Summary
@@ -98,7 +99,7 @@ def wait_for_boots(rows: Iterable[Row]) -> Step:
 def wait_until_booted(limits: dict[str, datetime]) -> Step:
     """Return the wait for the instances that have these limits. The advice changes at the first of them."""
     names = tuple(sorted(limits))
-    what = f"start the agent on {' and '.join(names)}"
+    what = f"start the agent on {all_of(names)}"
     return Step(Do.WAIT, what, names, who=SYSTEMD, seconds=BOOTS_WITHIN.seconds, until=min(limits.values()))
 
 

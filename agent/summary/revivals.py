@@ -16,7 +16,7 @@ from datetime import timedelta
 
 from agent.decide.lifecycle.revival.progress import Progress
 from agent.model.bucket.revival import Boot
-from agent.model.units import counted
+from agent.model.units import all_of, counted, one_of
 from agent.summary.evidence import Evidence
 from agent.summary.values import Problem
 from agent.summary.views import BootAttempt, Revivals
@@ -67,12 +67,12 @@ def stopped_again(evidence: Evidence) -> str:
 def are_bringing_back(attempts: Sequence[BootAttempt]) -> str:
     """Return a phrase such as "the agents are rebooting i-0abc and i-0def"."""
     verbs = {"starting" if attempt.boot == Boot.START else "rebooting" for attempt in attempts}
-    return f"the agents are {' or '.join(sorted(verbs, reverse=True))} {_instances_of(attempts)}"
+    return f"the agents are {one_of(sorted(verbs, reverse=True))} {_instances_of(attempts)}"
 
 
 def _instances_of(attempts: Sequence[BootAttempt]) -> str:
     names = sorted(attempt.instance for attempt in attempts)
-    return " and ".join(names) if len(names) <= MOST_IN_A_VERDICT else counted(len(names), "instance")
+    return all_of(names) if len(names) <= MOST_IN_A_VERDICT else counted(len(names), "instance")
 
 
 def with_setbacks(problem: Problem, silent: Collection[str], evidence: Evidence) -> Problem:
@@ -85,7 +85,7 @@ def with_setbacks(problem: Problem, silent: Collection[str], evidence: Evidence)
             names_by_setback.setdefault((attempt.progress, attempt.boot, error), []).append(attempt.instance)
 
     setbacks = [
-        _SETBACKS[Progress(progress)].format(names=" and ".join(sorted(names)), boot=boot, error=error)
+        _SETBACKS[Progress(progress)].format(names=all_of(sorted(names)), boot=boot, error=error)
         for (progress, boot, error), names in names_by_setback.items()
     ]
     if not setbacks:

@@ -14,6 +14,7 @@ from agent.model.decision import advice
 from agent.model.decision.advice import AS_ADMINISTRATOR, Advice, Step
 from agent.model.hold import HOLD_TAG
 from agent.model.policy import Policy
+from agent.model.units import all_of
 from agent.summary.values import ActiveHold, AgentState, EtcdState, Row, Summary
 
 # Who does what a wait is for.
@@ -86,7 +87,7 @@ def release(hold: ActiveHold) -> Step:
 
 
 def doctor(*instances: str, and_then: str = "repair what it finds") -> Step:
-    return advice.repair(f"run `etcd-asg-agent doctor` on {' and '.join(instances)}, and {and_then}", *instances)
+    return advice.repair(f"run `etcd-asg-agent doctor` on {all_of(instances)}, and {and_then}", *instances)
 
 
 def a_working_voter(summary: Summary) -> list[str]:
@@ -139,12 +140,12 @@ def _reach(*instances: str) -> Step:
     # Behind a partition or a firewall, the port of a stopped agent does not refuse connections. The instance may then
     # look sound to the operator, while a recovery waits for that agent's report.
     checks = "check for a hang, the disk and the network, and that the agent runs"
-    return advice.repair(f"bring back {' and '.join(instances)}: {checks}", *instances)
+    return advice.repair(f"bring back {all_of(instances)}: {checks}", *instances)
 
 
 def _start_etcd(*members: str) -> Step:
     """Return the step for silent unmanaged members."""
-    names = " and ".join(members)
+    names = all_of(members)
     return advice.repair(
         f"bring back etcd on {names}, or the network to it: no agent restarts or replaces it", *members
     )

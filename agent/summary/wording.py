@@ -17,7 +17,7 @@ from agent.model.bucket.log_archive import ShippingState
 from agent.model.commands import advised
 from agent.model.etcd.cluster import quorum_of
 from agent.model.etcd.refusals import Flaw
-from agent.model.units import counted, duration, size, timestamp
+from agent.model.units import all_of, counted, duration, one_of, size, timestamp
 from agent.summary import values
 from agent.summary.problem_kinds import Kind
 
@@ -93,7 +93,7 @@ def since(moment: datetime | None, now: datetime) -> str:
 
 def listed(instances: Sequence[str]) -> str:
     """Return the names of a few instances, or else their number. `Kind.problem` puts the names into the detail."""
-    return " and ".join(instances) if len(instances) <= MOST_NAMED else counted(len(instances), "instance")
+    return all_of(instances) if len(instances) <= MOST_NAMED else counted(len(instances), "instance")
 
 
 def without_problems(summary: values.Summary, *, has_hazards: bool = False) -> str:
@@ -108,7 +108,7 @@ def without_problems(summary: values.Summary, *, has_hazards: bool = False) -> s
     # What happens right now comes before what is wrong with the setup.
     todos = [todo for text, todo in warnings if not text.is_lasting]
     if summary.retried:
-        todos.append(f"Wait: a read of {' and '.join(summary.retried)} has failed, and the agent retries.")
+        todos.append(f"Wait: a read of {all_of(summary.retried)} has failed, and the agent retries.")
     if has_hazards:
         todos.append("Nothing is urgent. To prevent an outage, apply the fix of each hazard.")
     todos += [todo for text, todo in warnings if text.is_lasting]
@@ -336,8 +336,8 @@ def _zones(voters: values.Voters) -> Text:
         return Text("unknown")
     if not voters.zones_that_must_not_fail:
         return Text("tolerates the loss of any one zone")
-    spare = f"tolerates the loss of {' or '.join(voters.zones_that_may_fail)}; " if voters.zones_that_may_fail else ""
-    text = f"{spare}losing {' or '.join(voters.zones_that_must_not_fail)} costs the quorum"
+    spare = f"tolerates the loss of {one_of(voters.zones_that_may_fail)}; " if voters.zones_that_may_fail else ""
+    text = f"{spare}losing {one_of(voters.zones_that_must_not_fail)} costs the quorum"
     todo = "Nothing is urgent. To tolerate the loss of any zone, run voters in three zones."
     return Text(text, Tone.WARNING, todo=todo, is_lasting=True)
 
@@ -465,7 +465,7 @@ def _access(access: values.Access, now: datetime) -> Text:
     modes = {"off": "no TLS", "ca": "TLS with the cluster's CA", "files": "TLS with your own CA"}
     tls = "the TLS mode is changing" if access.tls_mode is None else modes.get(access.tls_mode, "TLS")
     if access.tls_mode == "ca" and access.other_names:
-        tls += f", also for {' and '.join(access.other_names)}"
+        tls += f", also for {all_of(access.other_names)}"
 
     known = access.authentication
     state = "unknown" if known is None else f"{'on' if known.is_on else 'off'}{_age(known.read_at, now)}"

@@ -23,6 +23,7 @@ from agent.model.bucket.publication import Publication
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
+from agent.model.units import one_of
 from agent.settings import loading
 from agent.settings.schema import AwsOptions, Etcd, Settings, Timing
 from agent.wiring.place import may_be_ec2
@@ -72,7 +73,7 @@ def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCl
 
     matching = [cluster for cluster in tagged if cluster.name == given]
     if len(matching) > 1:
-        ways = " or ".join(shlex.join(("--cluster", cluster.url)) for cluster in matching)
+        ways = one_of(shlex.join(("--cluster", cluster.url)) for cluster in matching)
         raise Refused(f"{len(matching)} clusters in {region} are called {given}: say {ways}", UnknownReason.OURS)
     if not matching:
         names = sorted({cluster.name for cluster in tagged})

@@ -44,7 +44,7 @@ def test_bad_settings_exit_2_and_list_every_problem(config: Path, capsys: pytest
     assert out == ""
     assert err.splitlines() == [
         "(flag --set): got 'nonsense'; expected KEY=VALUE, such as log.level=debug",
-        'log.level (flag): got \'loud\'; expected "debug" or "info" or "warning" or "error"',
+        'log.level (flag): got \'loud\'; expected "debug", "info", "warning" or "error"',
         "etcd.client_port (flag): got '0'; expected a whole number from 1 to 65535 (a port)",
     ]
 

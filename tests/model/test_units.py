@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.model.units import duration, size, timestamp, timestamp_in
+from agent.model.units import all_of, duration, one_of, size, timestamp, timestamp_in
 from agent.settings.kinds import Duration, Size, duration_text, size_text
 from tests.kit.checkout import ROOT
 
@@ -97,3 +97,14 @@ def test_only_the_printers_format_times_and_sizes():
     found = {name: looks for name, text in suspects.items() if (looks := own_looks(text))}
     assert {name: looks for name, looks in found.items() if name not in EXCEPTIONS} == {}
     assert found.keys() == EXCEPTIONS.keys()
+
+
+@pytest.mark.parametrize(("words", "text"), [("", ""), ("a", "a"), ("ab", "a and b"), ("abc", "a, b and c")])
+def test_a_list_has_one_conjunction(words, text):
+    assert all_of(iter(words)) == text
+    assert one_of(iter(words)) == text.replace("and", "or")
+
+
+def test_only_the_printers_join_a_list_by_a_conjunction():
+    own_join = re.compile(r"""["'] (?:and|or) ["']\.join""")
+    assert [str(each) for each in (ROOT / "agent").rglob("*.py") if own_join.search(each.read_text())] == []

@@ -19,6 +19,7 @@ from agent.model.aws.alarm import ALARM_ON, ALARM_TAG, Metric, MetricAlarm, Topi
 from agent.model.aws.fleet import Group
 from agent.model.commands import command_line
 from agent.model.known import Unknown, known_or
+from agent.model.units import all_of
 
 CHECK = "alarm-delivery"
 ALARM_STEP = "docs/tasks/install.md#13-create-the-alarms"
@@ -51,7 +52,7 @@ def examine(aws: Aws, cluster: str, groups: Sequence[Group]) -> Iterator[Finding
         if finding.level is not Level.OK:
             yield finding  # the alarms usually share their topic, so a further finding would repeat this one
             return
-    yield ok(CHECK, f"the alarms on {' and '.join(Metric)} notify a topic that has a confirmed subscription")
+    yield ok(CHECK, f"the alarms on {all_of(Metric)} notify a topic that has a confirmed subscription")
 
 
 def read(aws: Aws, cluster: str, metric: Metric) -> Alarms:

@@ -26,7 +26,7 @@ from agent.model.decision.advice import AS_ADMINISTRATOR
 from agent.model.etcd.cluster import voter_target
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import OPERATOR, Me
-from agent.model.units import counted
+from agent.model.units import all_of, counted
 from agent.settings.schema import Settings
 from agent.wiring.clients import Wiring
 
@@ -173,7 +173,7 @@ def _imds(facts: DiscoveryFacts) -> Iterator[Finding]:
 def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
     """Check that discovery finds the fleet, and then this instance's group and the capacity."""
     check = "discovery"
-    by = " and ".join(f"{key}={value}" for key, value in facts.tags) or "this instance's own Auto Scaling group"
+    by = all_of(f"{key}={value}" for key, value in facts.tags) or "this instance's own Auto Scaling group"
 
     # While a zone is impaired, EC2 gives no listing, and describes only some instances by ID. `Unlisted` stands for
     # that. It is a subclass of Unknown, so it must be tested first.
@@ -267,7 +267,7 @@ def _peers(facts: DiscoveryFacts) -> Iterator[Finding]:
     if silent_on:
         found = "; ".join(f"{', '.join(names)} on port {port}" for port, names in sorted(silent_on.items()))
         impact = "members cannot replicate, or agents cannot see them; harmless if the instance is only down for now"
-        ports = " and ".join(f"port {port}" for port in sorted(silent_on))
+        ports = all_of(f"port {port}" for port in sorted(silent_on))
         fix = f"open {ports} between the instances' security groups, both ways; or wait until they are up"
         yield warning(check, f"no connection to {found}", impact, fix)
     elif facts.peers:

@@ -19,6 +19,7 @@ from agent.model.aws.hazards import ADVISED
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.commands import aws_fields, command_line
 from agent.model.known import Unknown
+from agent.model.units import all_of
 from agent.settings.schema import Settings
 
 ENDPOINT_STEP = "docs/tasks/install.md#5-create-the-client-endpoint"
@@ -128,7 +129,7 @@ def _name_tags(group: GroupSetup, owner: Owner) -> Iterator[Finding]:
 
     missing = {key: value for key, value in owner.tags.items() if group.tags.get(key) != value}
     if missing:
-        found = f"group {group.name} lacks {' and '.join(f'the tag {key}={value}' for key, value in missing.items())}"
+        found = f"group {group.name} lacks {all_of(f'the tag {key}={value}' for key, value in missing.items())}"
         impact = f"`--cluster {owner.cluster}` may not find this cluster from an operator's own machine"
         on_group = {"ResourceType": "auto-scaling-group", "ResourceId": group.name}
         tags = (

@@ -24,6 +24,7 @@ from agent.cli.shared.known import known
 from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.commands import command_line
 from agent.model.known import Unknown, UnknownReason, known_or
+from agent.model.units import all_of
 
 CHECK = "bucket-old-versions"
 BILLED = "a deleted backup that no rule matches is billed for ever"
@@ -141,7 +142,7 @@ def _lacks(missing: Sequence[Mapping[str, Any]]) -> str:
     """Return the clause that says what does not expire, given the `missing` rules."""
     words = {"NoncurrentVersionExpiration": "old versions", "Expiration": "delete markers"}
     parts = (
-        f"{' and '.join(word for action, word in words.items() if action in rule)} below {rule['Filter']['Prefix']}"
+        f"{all_of(word for action, word in words.items() if action in rule)} below {rule['Filter']['Prefix']}"
         for rule in missing
     )
     return f"no lifecycle rule expires all {', or '.join(parts)}"
@@ -158,7 +159,7 @@ def _impact(facts: VersionFacts, missing: Sequence[Mapping[str, Any]]) -> str:
         return SLOW
     return (
         f"{BILLED}, and {SLOW}. The fix deletes old versions for good, and `--as-of` then reaches back at most "
-        f"{' and '.join(ages)}: first restore what you need, or raise NoncurrentDays"
+        f"{all_of(ages)}: first restore what you need, or raise NoncurrentDays"
     )
 
 

@@ -26,7 +26,7 @@ from agent.interfaces import ChunkStore
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.commands import advised
 from agent.model.faults import CallError, Refused
-from agent.model.units import counted, timestamp
+from agent.model.units import counted, one_of, timestamp
 from agent.system.quoting import abridged
 
 MOST_STATES = 5
@@ -113,7 +113,7 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
         if len(deletions) > len(shown):
             console.say(f"Not shown: {counted(len(deletions) - len(shown), 'deletion')} of no more keys than these.")
 
-    nothing = f"No deletion below {' or '.join(map(abridged, prefixes))} was found."
+    nothing = f"No deletion below {one_of(map(abridged, prefixes))} was found."
     console.say(
         WHAT_THE_COMMANDS_DO if listed else nothing,
         "Nothing was changed. If your deletion is not listed, name a time before it, as in --from 2h.",

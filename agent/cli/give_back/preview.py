@@ -19,7 +19,7 @@ from agent.cli.shared import console
 from agent.cli.shared.confirming import confirmed, name_subject, require_word
 from agent.etcd.key_value import lease_text
 from agent.model.faults import NothingChanged, Refused
-from agent.model.units import counted, size
+from agent.model.units import counted, one_of, size
 from agent.settings.schema import Settings
 from agent.system.quoting import abridged
 
@@ -134,7 +134,7 @@ def _ask_about_leases(args: argparse.Namespace) -> Leases | None:
     if args.dry_run:
         return None
     # There is no default, even with `--yes`: the right choice depends on what the keys are for.
-    names = " or ".join(Leases)
+    names = one_of(Leases)
     answer = console.ask(f"Type {names}: ") if console.can_ask() and not args.yes else ""
     if answer not in list(Leases):
         raise NothingChanged(f"some keys had a lease, so pass --leases with {names}")

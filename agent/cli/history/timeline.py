@@ -28,7 +28,7 @@ from agent.model.bucket.snapshot import (
 )
 from agent.model.change import CAUSES, GENERATION, REPLAY, SNAPSHOT, UNUSED_DATA, Change
 from agent.model.limits import LOG_TEXT
-from agent.model.units import timestamp
+from agent.model.units import all_of, timestamp
 from agent.summary.changes import of_snapshot
 from agent.summary.intake.lost_writes import backup_at
 from agent.summary.replays import passed_over_in, replay_in
@@ -142,7 +142,7 @@ def _data_of(record: GenerationRecord) -> str:
         "users and roles": noted.kept_accounts,
         "keys of the prefixes given to --keep": noted.kept_prefixes,
     }
-    keeping = " and ".join(f"the present {what}" for what, is_kept in kept.items() if is_kept)
+    keeping = all_of(f"the present {what}" for what, is_kept in kept.items() if is_kept)
     keeping = f", keeping {keeping}" if keeping else ""
 
     if noted.point_revision is not None:

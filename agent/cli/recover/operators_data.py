@@ -41,6 +41,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.host.disk import Identity
 from agent.model.ids import ClusterId
 from agent.model.known import UnknownReason
+from agent.model.units import one_of
 from agent.system import durable_files
 
 PIECE_BYTES = 1 << 20
@@ -115,7 +116,7 @@ def member_folder(folder: Path) -> Path:
 
     hint = "name the folder that has member/snap and member/wal, an entry of quarantine/, or a file"
     if candidates:
-        hint = f"name one of the {len(candidates)} in it, such as {' or '.join(candidates[-MAX_NAMED:])}"
+        hint = f"name one of the {len(candidates)} in it, such as {one_of(candidates[-MAX_NAMED:])}"
     raise Refused(f"{folder} is not a data directory of etcd, or is an empty one: {hint}", UnknownReason.MALFORMED)
 
 

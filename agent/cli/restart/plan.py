@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from agent.decide.shared.fitness import RESTART, reasons_to_keep
 from agent.model.aws.standing import FAR_BEHIND
 from agent.model.releases import upgrade_first
-from agent.model.units import counted
+from agent.model.units import all_of, counted
 from agent.summary.problems.older_agents import older_agents
 from agent.summary.values import AgentState, Role, Row, Summary
 from agent.summary.views import AgentAnswer
@@ -124,7 +124,7 @@ def effects(targets: Sequence[Target], agents: Mapping[str, AgentAnswer], given:
         )
     if unloaded := [view.instance for view in views if view.settings_file.changed or view.settings_file.fault]:
         yield (
-            f"Warning: the agent on {' and '.join(unloaded)} has not loaded its changed settings file, so this "
+            f"Warning: the agent on {all_of(unloaded)} has not loaded its changed settings file, so this "
             "restart does not apply it. `status` says what to do."
         )
 

@@ -6,6 +6,7 @@ from typing import Any, NoReturn
 lazy import difflib  # a valid command line needs no suggestion
 
 from agent.cli.shared.passwords import without_passwords
+from agent.model.units import one_of
 from agent.system.terminal import one_line
 
 MOST_SUGGESTIONS = 3
@@ -54,7 +55,7 @@ def did_you_mean(typed: str, known: Collection[str]) -> str:
         # 3. Roughly similar words.
         or difflib.get_close_matches(word, known, n=MOST_SUGGESTIONS, cutoff=0.65)
     )
-    return f" Did you mean {' or '.join(map(repr, close))}?" if close else ""
+    return f" Did you mean {one_of(map(repr, close))}?" if close else ""
 
 
 class SuggestingParser(argparse.ArgumentParser):

@@ -9,6 +9,8 @@ import re
 from datetime import UTC, datetime, timezone, tzinfo
 from zoneinfo import ZoneInfo, available_timezones
 
+from agent.model.units import all_of, one_of
+
 HINT = "write a name such as Europe/Berlin, or an offset such as +01:00"
 
 
@@ -79,7 +81,7 @@ def _only(shown: datetime, moments: list[datetime]) -> datetime:
     if not moments:
         raise ValueError(f"{shown} does not exist in that zone, because the clocks were put forward: give it in UTC")
     if len(moments) > 1:
-        either = " or ".join(moment.isoformat() for moment in moments)
+        either = one_of(moment.isoformat() for moment in moments)
         raise ValueError(f"{shown} occurs twice in that zone, because the clocks were put back: write {either}")
     return moments[0]
 
@@ -100,7 +102,7 @@ def _abbreviated(shown: datetime, name: str) -> datetime:
 
     offsets = sorted({f"{moment:%z}" for moment in (*then, *winter, *summer)})
     if len(offsets) > 1:
-        raise ValueError(f"{name} is ambiguous, because it stands for {' and '.join(offsets)}: {HINT}")
+        raise ValueError(f"{name} is ambiguous, because it stands for {all_of(offsets)}: {HINT}")
     if not then:
         why = f"{name} is not in use on that date" if offsets else f"this machine does not know the time zone {name!r}"
         raise ValueError(f"{why}: {HINT}")

@@ -25,7 +25,7 @@ from agent.model.faults import Refused
 from agent.model.host.certificates import UNKNOWN_AUTHORITY, Authorities
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_tls
-from agent.model.units import timestamp
+from agent.model.units import all_of, timestamp
 
 ISSUE_LATER = 'Issue it once all members run with tls.mode = "ca"; tls.also = "files" may still be set'
 SHUTS_OUT = (
@@ -195,7 +195,7 @@ def key_warnings(own: str, published: str | None, *, is_in_use: bool) -> tuple[s
 def numbers_text(numbers: frozenset[int]) -> str:
     """Return the CAs in words, such as "CA 1 and CA 2"."""
     names = ("another CA" if number == UNKNOWN_AUTHORITY else f"CA {number}" for number in sorted(numbers))
-    return " and ".join(names) or "no CA"
+    return all_of(names) or "no CA"
 
 
 # ---- a change of mode ------------------------------------------------------------------------------------------------

@@ -57,7 +57,7 @@ from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Observation
 from agent.model.releases import upgrade_first
-from agent.model.units import duration
+from agent.model.units import all_of, duration
 from agent.settings import published
 from agent.settings.schema import Settings
 from agent.summary import values
@@ -296,7 +296,7 @@ def _plan_lines(cluster: plan.Running, target: str, steps: Sequence[plan.Step]) 
         yield f"Every member runs etcd {target}: no step is left."
         return
 
-    running = " and ".join(map(dotted, sorted(cluster.lines)))
+    running = all_of(map(dotted, sorted(cluster.lines)))
     yield f"From etcd {running} to {target} in {len(steps)} step{'s' if len(steps) > 1 else ''}:"
     for number, step in enumerate(steps, start=1):
         line = step.to.rpartition(".")[0]  # 3.6 of 3.6.17

@@ -27,6 +27,7 @@ from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
 from agent.model.settings.shared_settings import SharedSettings, is_tls, tls_modes_of
+from agent.model.units import all_of
 
 REFUSED_FLAG = AlertOperator(
     "correct the setting, also in the launch template, and restart the agent; `config check` tries [etcd] extra",
@@ -62,7 +63,7 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
     if conflicts:
         here = SharedSettings.of(s.policy).tls
         names = [member.name for member in conflicts]
-        mend = repair(f"repair the certificates on {' and '.join(names)}", *names, only_if="no step was skipped")
+        mend = repair(f"repair the certificates on {all_of(names)}", *names, only_if="no step was skipped")
         alert = AlertOperator.advising(Reason.SETTINGS_DIFFER, CORRECT_TLS_STEP, terminate(s.me.instance), mend)
         described = "; ".join(f"{member} {why}" for member, why in conflicts.items())
         return do(alert, f"the instance cannot join: its tls.mode is {here}, and {described}")

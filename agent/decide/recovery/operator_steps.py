@@ -25,6 +25,7 @@ from agent.model.ids import InstanceId
 from agent.model.known import known_or
 from agent.model.observation import Observation
 from agent.model.policy import Policy
+from agent.model.units import all_of, one_of
 
 
 def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
@@ -37,7 +38,7 @@ def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
     crashing = {report.instance for report in fresh if report.is_crashing}
     unresponsive = [report.instance for report in fresh if report.sight is LeaderView.UNKNOWN]
     if hanging := [name for name in unresponsive if name not in crashing]:
-        check = f"check etcd's log and disk on {' and '.join(hanging)}: it runs, and answers nothing"
+        check = f"check etcd's log and disk on {all_of(hanging)}: it runs, and answers nothing"
         return (repair(check, *hanging),)
     if disk_check := steps_beside_a_leader(fresh):
         return disk_check
@@ -73,7 +74,7 @@ def steps_beside_a_leader(fresh: Iterable[Report]) -> Advice:
 
 def check_of_disks(names: Sequence[str]) -> Step:
     """Return the step for members that name a leader and serve no read, as they do while most disks hang."""
-    return repair(f"check the disks of {' and '.join(names)}: etcd names a leader there, but no read succeeds", *names)
+    return repair(f"check the disks of {all_of(names)}: etcd names a leader there, but no read succeeds", *names)
 
 
 def _names_a_leader(report: Report) -> bool:
@@ -129,7 +130,7 @@ def _steps_for_intact_members(with_data: Sequence[Report]) -> Advice:
     least one log to choose from.
     """
     names = sorted({report.instance for report in with_data})
-    network = f"check that etcd runs on {' and '.join(names)}, and that they reach each other's peer port"
+    network = f"check that etcd runs on {all_of(names)}, and that they reach each other's peer port"
 
     ends = _log_ends(with_data)
     measured = (report for report in with_data if report.instance in ends)
@@ -170,10 +171,10 @@ def _steps_for_damage(damaged: Sequence[Report], with_data: Sequence[Report]) ->
         effect = f"the agents then recover from {best[0]}, whose raft log has every acknowledged write"
         return (replace(exclusion(names, effect), may_lose_writes=False),)
 
-    mend = repair(f"back up the damaged data on {' and '.join(where)}, and repair it", *where)
+    mend = repair(f"back up the damaged data on {all_of(where)}, and repair it", *where)
     effect = (
         "the agents then recover from the remaining disks and the backups, without any write that only "
-        f"{' or '.join(where)} has"
+        f"{one_of(where)} has"
     )
     return mend, exclusion(names, effect, only_if="that data cannot be repaired")
 

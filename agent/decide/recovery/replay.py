@@ -35,6 +35,7 @@ from agent.model.faults import NEEDS_REPAIR
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
+from agent.model.units import all_of
 
 WAY_OUT = Step(
     Do.REPAIR,
@@ -109,7 +110,7 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
     # 4. Begin when this agent's turn has come, and the backoff after a failure is over.
     begun = turns.begun(s, last_chunk.generation, able, newest, entries)
     if s.me.instance not in begun:
-        return wait(Blocker.RESCUE, f"{what}: it is the turn of {' and '.join(begun)} to replay it")
+        return wait(Blocker.RESCUE, f"{what}: it is the turn of {all_of(begun)} to replay it")
     if not s.task_is_due:
         return alert_if_stuck(s, WAY_OUT) or wait(Blocker.RESCUE, f"{what}, and was not replayed yet: {s.task_problem}")
 

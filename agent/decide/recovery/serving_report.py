@@ -14,6 +14,7 @@ from agent.decide.situation import Situation
 from agent.model.decision.actions import FileReport
 from agent.model.etcd.cluster import Membership
 from agent.model.observation import is_settled
+from agent.model.units import all_of
 
 RETRY_AFTER = timedelta(seconds=15)
 """The pause after a failed write. A bucket that does not answer must leave the agent time for its other work."""
@@ -29,7 +30,7 @@ def why_sign_of_life_is_due(s: Situation) -> str | None:
     if last is not None and s.observed.now - last.at < (s.policy.report_interval if last.done else RETRY_AFTER):
         return None
 
-    unhealthy = " and ".join(_unhealthy_voters_that_serve(s))
+    unhealthy = all_of(_unhealthy_voters_that_serve(s))
     return f"the group lists {unhealthy} as unhealthy: reporting that the cluster has a quorum" if unhealthy else None
 
 

@@ -49,7 +49,7 @@ from agent.model.host.tls import LocalTls, Port
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory.local_etcd import trusts_outdated_authorities
 from agent.model.observation import Observation
-from agent.model.units import timestamp
+from agent.model.units import all_of, timestamp
 
 HEALTHY_FOR = timedelta(seconds=10)
 """How long every member must have answered before the next one restarts. It is above the 5 s for which etcd itself,
@@ -319,7 +319,7 @@ def _why_reload(observed: Observation) -> str:
 
 
 def _in_words(ca_numbers: Iterable[int]) -> str:
-    return " and ".join(map(str, sorted(ca_numbers))) or "none of this cluster's"
+    return all_of(map(str, sorted(ca_numbers))) or "none of this cluster's"
 
 
 def _others(s: Situation, membership: Membership) -> list[Member]:

@@ -2,6 +2,8 @@
 
 from enum import StrEnum
 
+from agent.model.units import all_of
+
 LOGIN_TAG = "etcd-asg-agent:login"
 """The tag of an Auto Scaling group that says how operators log in to its instances. Its value is a `Login`.
 
@@ -24,5 +26,5 @@ class Login(StrEnum):
 
 def how_to_open(*ports: int) -> str:
     """Return the advice for ports of the instances that are closed to the machine on which a command runs."""
-    named = f"port{'s' if len(ports) > 1 else ''} {' and '.join(map(str, ports))}"
+    named = f"port{'s' if len(ports) > 1 else ''} {all_of(map(str, ports))}"
     return f"open {named} to this machine in the instances' security group (the Terraform module's `operators` does)"

@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
+from agent.model.units import all_of
+
 
 class RuleEffect(StrEnum):
     """The effect of a rule, as a verb for messages."""
@@ -22,7 +24,7 @@ class HarmfulRule:
     tags: tuple[str, ...] = ()  # it applies only to objects with all of these, each as KEY=VALUE
 
     def __str__(self) -> str:
-        condition = f" (only if other software tags them {' and '.join(self.tags)})" if self.tags else ""
+        condition = f" (only if other software tags them {all_of(self.tags)})" if self.tags else ""
         return f"lifecycle rule {self.id!r} of bucket {self.bucket} {self.effect} {self.objects}{condition}"
 
 

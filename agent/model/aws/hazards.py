@@ -16,6 +16,7 @@ from enum import StrEnum
 
 from agent.model.commands import aws_fields
 from agent.model.known import Unknown
+from agent.model.units import all_of, one_of
 
 
 class Hazard(StrEnum):
@@ -256,7 +257,7 @@ def _scope_and_fix(check: StatusCheck, group: str) -> tuple[str, str]:
 
     # Any other tag may be shared with other fleets. So the current instances are protected by a suppression first.
     # Only when none is left does the advice take the check off that tag, with a warning.
-    future = f"every new instance of {group} with the tag {' or '.join(map('='.join, check.tags))}"
+    future = f"every new instance of {group} with the tag {one_of(map('='.join, check.tags))}"
     if check.instances:
         then = "The command protects only the current instances: run `doctor` afterwards for the permanent fix"
         return f"{current}, and {future}. {then}", suppress
@@ -280,7 +281,7 @@ def _balancer_checks(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str
     harmful = group.health_checks & {"ELB", "VPC_LATTICE"}
     if harmful:
         kept = ",".join(sorted(group.health_checks - harmful)) or "EC2"
-        fact = f"group {group.name} uses {' and '.join(sorted(harmful))} health checks to judge its instances"
+        fact = f"group {group.name} uses {all_of(sorted(harmful))} health checks to judge its instances"
         yield fact, _update(group, "--health-check-type", kept)
 
 

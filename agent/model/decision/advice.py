@@ -14,7 +14,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from agent.model.commands import PROGRAM, Options, options_in_use
-from agent.model.units import timestamp
+from agent.model.units import all_of, timestamp
 
 AS_ADMINISTRATOR = "as an AWS administrator"
 """Marks a step that an operator's IAM policy does not allow."""
@@ -87,7 +87,7 @@ class Step:
 
         With `now`, a time of today is printed without its date.
         """
-        names = names or " and ".join(self.instances)
+        names = names or all_of(self.instances)
         command = command or f"`{shlex.join(self.as_typed(options or options_in_use()))}`"
         instruction = self._instruction(names, command)
 
@@ -193,7 +193,7 @@ def stop_excluded(*instances: str, only_if: str = "", is_held: bool = False) -> 
     """Return the step for excluded instances that may still run. Only the operator knows whether a disk is needed."""
     end = "stop" if is_held else "stop or terminate"
     what = (
-        f"{end} {' and '.join(instances)}: an excluded member can accept writes until its agent reads the "
+        f"{end} {all_of(instances)}: an excluded member can accept writes until its agent reads the "
         "new record. Its disk may hold later writes, which the new generation lacks: to keep them, copy it first. "
         "No agent starts an excluded instance again"
     )

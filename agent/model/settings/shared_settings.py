@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from agent.model.ids import InstanceId
 from agent.model.policy import Policy
+from agent.model.units import one_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +38,7 @@ class SharedSettings:
     @property
     def tls(self) -> str:
         """The TLS settings, to follow "tls.mode is"."""
-        modes = " or ".join(f'"{mode}"' for mode in self.tls_modes)
+        modes = one_of(f'"{mode}"' for mode in self.tls_modes)
         return f'{modes} with tls.also = "{self.tls_also}"' if self.tls_also else modes
 
     def differences(self, other: SharedSettings) -> list[tuple[str, str, str]]:

@@ -12,6 +12,7 @@ from agent.model.aws.fleet import BOOTS_WITHIN, InstanceState
 from agent.model.aws.lifecycle import STANDBY, LifecyclePhase, phase_of
 from agent.model.decision.advice import AS_ADMINISTRATOR, Step, repair, start, terminate
 from agent.model.policy import Policy
+from agent.model.units import all_of
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
@@ -121,5 +122,5 @@ def _remove_tag(machines: Sequence[Machine], policy: Policy) -> Step:
     names = [machine.instance for machine in machines]
     in_groups = (machine for machine in machines if machine.group or machine.lifecycle)
     groups = sorted({f"group {machine.group}" if machine.group else "the Auto Scaling group" for machine in in_groups})
-    holders = " and from ".join((" and ".join(names), *groups))
+    holders = " and from ".join((all_of(names), *groups))
     return repair(f"remove the tag {key} from {holders}, {AS_ADMINISTRATOR}", *names)

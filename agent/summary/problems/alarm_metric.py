@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from agent.model.decision.advice import repair
 from agent.model.known import Unknown, UnknownReason
-from agent.model.units import counted
+from agent.model.units import all_of, counted
 from agent.summary.alarm import is_asked_for
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
@@ -55,6 +55,6 @@ def of_alarm_metric(evidence: Evidence) -> Iterator[Problem]:
             by_fault.setdefault(view.alarm_fault, []).append(view.instance)
 
     for fault, names in by_fault.items():
-        who = " and ".join(names) if len(names) <= 2 else counted(len(names), "agent")
+        who = all_of(names) if len(names) <= 2 else counted(len(names), "agent")
         problem = Kind.ALARM_UNSENT.problem(f"{who} cannot raise the CloudWatch alarm", fault.why, degrades=False)
         yield problem.advising(repair(f"{fault.fix}. The agents try again each minute", *names))

@@ -22,6 +22,7 @@ from agent.model.decision.advice import Advice, Step, repair, run
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.host.space import FILLING
+from agent.model.units import all_of
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.foreign_advice import unconfirmed
@@ -68,7 +69,7 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     elif any(kind != "NOSPACE" for row in summary.members for kind in row.alarms):
         by_hand = (repair("resolve the other alarm first: disarming would end that too"),)
     elif unmeasured:
-        check = f"check that the database on {' and '.join(unmeasured)} has room, then disarm the alarm"
+        check = f"check that the database on {all_of(unmeasured)} has room, then disarm the alarm"
         by_hand = (repair(check, by_hand=_DISARM),)
     else:
         what = "the database has room again, but its alarm NOSPACE still stands"

@@ -14,6 +14,7 @@ from dataclasses import replace
 from agent.model.commands import PROGRAM, advised
 from agent.model.decision.advice import Advice, repair, run
 from agent.model.etcd.comparison import Doubt, difference_in_words
+from agent.model.units import all_of
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
@@ -85,7 +86,7 @@ def of_differing_copies(evidence: Evidence) -> Iterator[Problem]:
         if not view.differing_copies:
             continue
 
-        folders = " and ".join(f"quarantine/{name}" for name in view.differing_copies)
+        folders = all_of(f"quarantine/{name}" for name in view.differing_copies)
         ends_with = "the instance" if view.volume is None else view.volume
         what = f"a member on {view.instance} had other data"
         problem = Kind.DIFFERING_COPY.problem(what, f"it is in {folders}, and ends with {ends_with}", degrades=False)

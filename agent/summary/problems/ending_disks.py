@@ -33,7 +33,7 @@ from datetime import datetime, timedelta
 from agent.model.aws.prerequisites import GroupLaunch, Prerequisites
 from agent.model.decision.advice import Advice, Do, Step, run, terminate_hung
 from agent.model.known import known_or
-from agent.model.units import duration, timestamp
+from agent.model.units import all_of, duration, timestamp
 from agent.summary.evidence import Evidence
 from agent.summary.problems.excluded_instances import unfenced
 from agent.summary.revivals import kept_in_their_hooks, planned_starts
@@ -86,7 +86,7 @@ def with_kept_hooks(problem: Problem, evidence: Evidence) -> Problem:
     limit = f"for {MOST_TIMEOUTS} timeouts of a hook, and at most {duration(LONGEST_WAIT)}"
     if len(hooks) == len(names):
         limit = f"until about {timestamp(min(map(_latest_end, hooks)), evidence.now)}"
-    whose = f"{'hook' if len(names) == 1 else 'hooks'} of {' and '.join(names)}"
+    whose = f"{'hook' if len(names) == 1 else 'hooks'} of {all_of(names)}"
     kept = (
         f"a failure delays the boot, so the agents keep the terminating {whose} waiting. AWS allows that {limit}. "
         "`aws ec2 terminate-instances` ends the wait, and deletes the data there"

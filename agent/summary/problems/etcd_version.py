@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from agent.model.decision.advice import repair
 from agent.model.etcd.versions import WHAT_IS_UNTESTED, is_untested
-from agent.model.units import counted
+from agent.model.units import all_of, counted
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
 
@@ -22,7 +22,7 @@ def of_untested_etcd(summary: Summary) -> Iterator[Problem]:
 
     names = sorted(untested)
     where = names[0] if len(names) == 1 else counted(len(names), "member")
-    versions = " and ".join(sorted(set(untested.values())))
+    versions = all_of(sorted(set(untested.values())))
     what = f"etcd {versions} on {where} is newer than the agent supports"
     step = repair("upgrade the agent to a release that supports this etcd: see docs/tasks/upgrade.md", *names)
     yield Kind.UNTESTED_ETCD.problem(what, WHAT_IS_UNTESTED, degrades=False).advising(step)

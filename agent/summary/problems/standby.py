@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from agent.model.aws.fleet import LIVE, InstanceState
 from agent.model.aws.lifecycle import STANDBY, exit_standby
 from agent.model.decision.advice import AS_ADMINISTRATOR, Step, repair
+from agent.model.units import all_of
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
@@ -39,9 +40,9 @@ def _ways_back(machines: list[Machine], summary: Summary) -> Iterator[Step]:
             by_group.setdefault(machine.standby_in, []).append(machine.instance)
 
     for group, names in by_group.items():
-        what = f"{AS_ADMINISTRATOR}, return {' and '.join(names)} to service"
+        what = f"{AS_ADMINISTRATOR}, return {all_of(names)} to service"
         command = exit_standby(group, names) if group else ()
         yield repair(what, *names, only_if="Standby is no longer needed", by_hand=command)
     if unfit:
         danger = "in service, the group terminates a stopped or unhealthy instance"
-        yield repair(f"keep {' and '.join(unfit)} in Standby until repaired: {danger}", *unfit)
+        yield repair(f"keep {all_of(unfit)} in Standby until repaired: {danger}", *unfit)

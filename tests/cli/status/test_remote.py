@@ -71,7 +71,7 @@ def test_the_summary_of_an_older_agent_is_never_shown(served, typed) -> None:
         served.serve_as_older(name)
     code, out, err = typed("status", "--check")
     assert (code, err) == (1, "")
-    assert out.startswith("Unknown: the agents on i-a and i-b and i-c are older than 0.8.0")
+    assert out.startswith("Unknown: the agents on i-a, i-b and i-c are older than 0.8.0")
     assert "no answer" not in out
     assert json.loads(typed("status", "--json")[1])["summary"]["problems"][0]["entry"] == "older-agent"
     for words in (["members"], ["plan"], ["restart", "--yes"]):

@@ -167,7 +167,7 @@ def test_a_machine_that_reaches_no_agent_gets_the_same_advice() -> None:
     fleet = listing(with_both(**STOPPED, **ENDING), A, **STOPPED, **ENDING).observed.fleet
     observed = Observation(NOW, ex.OLD_NONCE, OPERATOR, fleet=fleet, head=ex.record(A, B, C), handover=None)
     todo = summary_from_aws(AwsState(observed), two_hang().policy).todo
-    assert todo.startswith("Start i-a and i-b and i-c, or AWS deletes their disks at about 12:09:00 UTC")
+    assert todo.startswith("Start i-a, i-b and i-c, or AWS deletes their disks at about 12:09:00 UTC")
     assert heartbeat(A) in todo
 
 

@@ -22,7 +22,7 @@ def first_problem(example, seen_by_e=None):
 def test_it_says_until_when_the_recovery_waits():
     problem = first_problem(back_from_zero())
     assert problem.what.startswith("the recovery waits until 12:04:00 UTC; ")
-    assert problem.detail == "it waits for i-a and i-b and i-c, which EC2 does not know"
+    assert problem.detail == "it waits for i-a, i-b and i-c, which EC2 does not know"
     wait, exclusion = problem.advice
     assert wait.do is Do.WAIT
     assert exclusion.only_if == "you know that they are terminated, and cannot wait"

@@ -195,7 +195,7 @@ def test_without_a_quorum_no_termination_helps() -> None:
     s = scene.summary()
     assert s.health is Health.NO_QUORUM
     assert s.todo.startswith(
-        "Bring back etcd on i-0old and old-1 and old-2, or the network to it: no agent restarts or replaces it."
+        "Bring back etcd on i-0old, old-1 and old-2, or the network to it: no agent restarts or replaces it."
     )
     assert s.todo.endswith("`etcd-asg-agent recover --exclude unmanaged`. Writes may be lost.")
 
@@ -302,7 +302,7 @@ def test_a_group_that_can_be_deleted_has_no_recovery_and_no_hazard(phase: Phase,
 def test_an_agents_alert_is_stated_after_the_handover_too() -> None:
     alert = Decision(AlertOperator("free some space", Reason.DISK_FULL), "the disk is full", "heal")
     s = scene_with(entry(Phase.HANDED_OVER), decision=alert).summary()
-    assert s.problems[1].what == "i-a and i-b and i-c need an operator: the disk is full"
+    assert s.problems[1].what == "i-a, i-b and i-c need an operator: the disk is full"
 
 
 @pytest.mark.parametrize(

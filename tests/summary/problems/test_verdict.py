@@ -277,7 +277,7 @@ def test_an_instance_that_reaches_nothing_does_not_advise_terminating_the_others
     ("here", "there", "todo"),
     [
         (AgentState.RUNNING, AgentState.DOWN, "Run `systemctl start etcd-asg-agent` on i-a and i-c:"),
-        (AgentState.DOWN, AgentState.DOWN, "Run `systemctl start etcd-asg-agent` on i-a and i-b and i-c:"),
+        (AgentState.DOWN, AgentState.DOWN, "Run `systemctl start etcd-asg-agent` on i-a, i-b and i-c:"),
         (AgentState.DOWN, AgentState.UNKNOWN, "Run `systemctl start etcd-asg-agent` on i-b:"),
     ],
 )

@@ -15,6 +15,7 @@ from agent.model.etcd.cluster import Membership
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.shared_settings import is_tls
+from agent.model.units import all_of
 
 # Fixes that several findings share.
 USE_OLD_CA = 'set tls.mode = "files", with certificates of the old cluster\'s CA'
@@ -59,7 +60,7 @@ def check_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certifica
 
 def _kind(tls: set[bool]) -> str:
     """Return "plain text", "TLS", or both."""
-    return " and ".join("TLS" if uses_tls else "plain text" for uses_tls in sorted(tls))
+    return all_of("TLS" if uses_tls else "plain text" for uses_tls in sorted(tls))
 
 
 def check_authentication(facts: ClusterFacts) -> Iterator[Finding]:

@@ -25,6 +25,7 @@ from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.bucket.snapshot import Manifest
 from agent.model.etcd.members import LogEnd
 from agent.model.known import NOT_ASKED, Unknown, known_or
+from agent.model.units import all_of
 
 
 class Place(Enum):
@@ -163,7 +164,7 @@ def also_lost(facts: RecoveryReport) -> str:
     has_unread_archive = any(unread_log_archive(facts))
     sources = ["in the log archive"] if Place.ARCHIVE in more or has_unread_archive else []
     sources += [f"on {more[Place.DISK].what}"] if Place.DISK in more else []
-    return f"; any later writes {' and '.join(sources)} are lost too" if sources else ""
+    return f"; any later writes {all_of(sources)} are lost too" if sources else ""
 
 
 def archive_warning(facts: RecoveryReport, source: Manifest) -> Iterator[str]:

@@ -35,6 +35,7 @@ from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Membership
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
+from agent.model.units import all_of
 
 REFUSED_FOR = timedelta(minutes=1)
 """How long etcd must refuse to add a learner before that is a deadlock. It refuses for seconds after any change."""
@@ -125,7 +126,7 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
     if kept_out_at is None or tries_began_at is None or kept_out_at - tries_began_at < REFUSED_FOR:
         return NoDecision.JOIN_FIRST
 
-    names = " and ".join(silent)
+    names = all_of(silent)
     deadlock = (
         f"deadlock: etcd adds no member before the termination of {names} (silent, and listed as unhealthy), "
         "the group waits for this instance's launch, and that launch needs its member"

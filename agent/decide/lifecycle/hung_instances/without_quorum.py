@@ -67,7 +67,7 @@ from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.units import duration
+from agent.model.units import all_of, duration, one_of
 
 GRACE_WITH_KEPT_VOLUMES = timedelta(minutes=5)
 """The default grace. It applies only if the ledger has a kept volume for every hung instance."""
@@ -92,7 +92,7 @@ class _Deadlock:
 
     def __str__(self) -> str:
         return (
-            f"deadlock: the recovery waits for the termination of {' and '.join(self.hung)} "
+            f"deadlock: the recovery waits for the termination of {all_of(self.hung)} "
             "(silent, and listed as unhealthy), the group waits for this instance's launch, "
             "and that launch needs a quorum"
         )
@@ -264,7 +264,7 @@ def _wait_for_boots(s: Situation, grace_left: timedelta) -> timedelta:
 
 def _count_down(s: Situation, deadlock: _Deadlock, time_left: timedelta) -> actions.Decision:
     """Wait, and say when the hung instances are given up, and what that costs."""
-    hung = " and ".join(deadlock.hung)
+    hung = all_of(deadlock.hung)
     then = f"in {time_left.total_seconds():.0f} s {s.me.instance} lets its group terminate {hung}"
     return wait(Blocker.HUNG_INSTANCES, f"{then} (silent, and listed as unhealthy): {deadlock.possible_loss}")
 
@@ -315,7 +315,7 @@ def _alert_without_snapshot(s: Situation, deadlock: _Deadlock) -> actions.Decisi
     if only_the_archive_is_left:
         return _alert_on_deadlock(deadlock, "there is no snapshot, and the log archive alone is not verified")
 
-    save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it destroys the only data"
+    save = f"bring back {one_of(deadlock.hung)}, or save its disk: terminating it destroys the only data"
     alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))
     return do(alert, f"{deadlock}; there is nothing else to recover from")
 
@@ -360,7 +360,7 @@ def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> actions.Decision:
 
 
 def _bring_back(hung: Sequence[str]) -> Step:
-    return repair(f"bring back {' and '.join(hung)}", *hung)
+    return repair(f"bring back {all_of(hung)}", *hung)
 
 
 def _grace(policy: Policy, *, keeps_volumes: bool) -> timedelta:
