@@ -14,7 +14,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from agent.host.etcd_binary import EtcdBinary, tool_beside
-from agent.model.etcd.versions import LINES, advice_on, dotted
+from agent.model.etcd.version_advice import advice_on
+from agent.model.etcd.versions import LINES, dotted
 from agent.model.faults import CallError
 from lab.spec import LabError
 

@@ -31,7 +31,7 @@ from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, Resto
 from agent.model.decision.names import external_name
 from agent.model.decision.tasks import Task, TaskRunning
 from agent.model.etcd.cluster import Answers, Member, quorum_of
-from agent.model.etcd.versions import ADVICE, advice_on
+from agent.model.etcd.version_advice import ADVICE, advice_on
 from agent.model.host.tls import CertificateInUse, Port
 from agent.model.known import Unknown
 from agent.model.memory import Memory

@@ -33,7 +33,7 @@ from agent.model.decision.actions import AlertOperator, BeginTask, NoAction, Wai
 from agent.model.decision.names import external_name
 from agent.model.decision.tasks import TaskEnded, TaskState
 from agent.model.etcd.cluster import Membership
-from agent.model.etcd.versions import Advice, advice_on
+from agent.model.etcd.version_advice import Advice, advice_on
 from agent.model.hold import Hold
 from agent.model.host.disk import Disk
 from agent.model.known import NOT_ASKED, Unknown

@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from agent.model.commands import advised
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.flags import unfit_flags
-from agent.model.etcd.versions import advice_on, is_newer_minor, minor_of
+from agent.model.etcd.version_advice import advice_on
+from agent.model.etcd.versions import is_newer_minor, minor_of
 from agent.model.policy import Policy
 from agent.model.round import Round
 

@@ -23,7 +23,7 @@ def test_a_good_version_has_no_notes() -> None:
 
 
 def test_advice_and_flags_fit_the_installed_line() -> None:
-    assert "install the newest etcd 3.6, at least 3.6.11" in notes("3.6.2", "3.6.2")
+    assert "install the newest etcd 3.6, at least 3.6.18" in notes("3.6.2", "3.6.2")
     assert "etcd 3.7 ignores experimental-memory-mlock" in notes(
         "3.7.5", "3.7.5", (("experimental-memory-mlock", "1"),)
     )

@@ -21,19 +21,18 @@ from agent.host.etcd_trial import try_flags
 from agent.model.etcd.flags import Effect, FlagVerdict, fix_for
 from agent.model.etcd.known_bugs import bugs_of, fixed_release
 from agent.model.etcd.risky_flags import KeyKind, risky_flags
+from agent.model.etcd.version_advice import advice_on, what_to_install
 from agent.model.etcd.versions import (
     LINES,
     UPGRADE_THE_AGENT,
     WHAT_IS_UNTESTED,
     Number,
-    advice_on,
     dotted,
     fatal_bug,
     is_untested,
     minor_of,
     number_of,
     skips_reads,
-    what_to_install,
 )
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason

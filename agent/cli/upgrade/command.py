@@ -39,6 +39,7 @@ from agent.model.commands import advised
 from agent.model.decision.advice import in_words
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Member, Membership
+from agent.model.etcd.known_bugs import fixed_release
 from agent.model.etcd.v2_data import FilesCheck
 from agent.model.etcd.versions import (
     LINES,
@@ -47,7 +48,6 @@ from agent.model.etcd.versions import (
     dotted,
     fatal_bug,
     is_untested,
-    minimum_of,
     minor_of,
     next_minor,
     panics_on_v2_requests,
@@ -441,6 +441,6 @@ def _progress(cluster: plan.Running | Unknown, stage: plan.Downgrade | None, old
     remaining = [
         name for name, status in cluster.members.items() if status is None or minor_of(status.version) != older
     ]
-    patch = dotted(minimum_of(older))
+    patch = dotted(fixed_release(older))
     left = ", ".join(remaining)
     return f"Roll out etcd {line} now ({patch} or later), one instance at a time. Left: {left}. {needs}"

@@ -18,6 +18,7 @@ from agent.model.bucket.snapshot import Manifest
 from agent.model.commands import advised
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd import versions
+from agent.model.etcd.known_bugs import fixed_release
 from agent.model.etcd.v2_data import REFUSED_FROM, FilesCheck
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.observation import Observation
@@ -73,7 +74,7 @@ def plan(cluster: Running, target: str) -> tuple[Step, ...]:
     for line in _route(cluster, target):
         # Only the target's line can have an exact release. The lines on the way get the advised patch.
         is_exact = _is_a_release(target) and versions.minor_of(target) == line
-        version = target if is_exact else versions.dotted(_advised_patch(line))
+        version = target if is_exact else versions.dotted(fixed_release(line))
 
         # The cluster's present state matters only for the first step. The operator plans again before each later one.
         is_first = not steps
@@ -156,11 +157,6 @@ def _route(cluster: Running, target: str) -> list[versions.Minor]:
 
     first_minor = lowest_minor if needs_patch else lowest_minor + 1
     return [(major, minor) for minor in range(first_minor, goal_minor + 1)]
-
-
-def _advised_patch(line: versions.Minor) -> tuple[int, int, int]:
-    """Return the lowest release of this line to advise. For 3.7 it is the first that accepts v2 requests."""
-    return versions.READS_V2_REQUESTS if line == versions.READS_V2_REQUESTS[:2] else versions.minimum_of(line)
 
 
 # ---- what blocks a step ----------------------------------------------------------------------------------------------

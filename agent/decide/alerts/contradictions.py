@@ -20,7 +20,8 @@ from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.advice import repair, run
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus
-from agent.model.etcd.versions import CORRUPTING_VERSIONS, what_to_install
+from agent.model.etcd.version_advice import what_to_install
+from agent.model.etcd.versions import CORRUPTING_VERSIONS
 from agent.model.host.disk import Stage
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, known_or

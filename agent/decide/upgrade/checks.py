@@ -19,7 +19,9 @@ from agent.model.commands import advised
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.flags import UnfitFlag, unfit_flags
+from agent.model.etcd.known_bugs import fixed_release
 from agent.model.etcd.v2_data import V2_DATA_FIX, V2Data
+from agent.model.etcd.version_advice import what_to_install
 from agent.model.etcd.versions import (
     LINES,
     UPGRADE_THE_AGENT,
@@ -28,12 +30,10 @@ from agent.model.etcd.versions import (
     fatal_bug,
     is_below_minimum,
     is_step_to_untested,
-    minimum_of,
     minor_of,
     next_minor,
     panics_on_v2_requests,
     too_new_for_the_agent,
-    what_to_install,
 )
 from agent.model.known import Unknown
 from agent.model.observation import Observation
@@ -50,6 +50,8 @@ because the second takes a snapshot after about one and a half."""
 COMPACTED_AFTER = 200
 """After this many applied entries, a new member is sure not to replay the raft log from its start. etcd 3.6 drops that
 start from memory after 100, and then sends a snapshot instead."""
+
+_USE_A_LATER_3_7 = f"use etcd {dotted(fixed_release((3, 7)))} or later"
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +107,7 @@ def old_members(version: str, old: Minor, members: Statuses) -> Iterator[Problem
     if behind := below_minimum(old, members):
         fact = f"etcd {version} needs a newer patch on {', '.join(behind)}"
         yield Problem(
-            Reason.UPGRADE_PATH, fact, f"first upgrade every member to etcd {dotted(minimum_of(old))} or later"
+            Reason.UPGRADE_PATH, fact, f"first upgrade every member to etcd {dotted(fixed_release(old))} or later"
         )
 
 
@@ -165,7 +167,7 @@ def v2_requests_in_the_log(version: str, count: int | Unknown, whose: str = "thi
     if panics_on_v2_requests(version) and count != 0:
         content = f"is unknown ({count.detail})" if isinstance(count, Unknown) else f"holds {count}"
         fact = f"etcd {version} panics on requests of 3.5, and {whose}'s raft log {content}"
-        fix = 'use etcd 3.7.4 or later, or force a disk snapshot: restart 3.6 once with snapshot-count = "1"'
+        fix = f'{_USE_A_LATER_3_7}, or force a disk snapshot: restart 3.6 once with snapshot-count = "1"'
         yield Problem(Reason.UPGRADE_PATH, fact, fix)
 
 
@@ -177,7 +179,7 @@ def v2_requests_for_a_new_member(version: str, members: Statuses) -> Iterator[Pr
     """
     if panics_on_v2_requests(version) and any(status.applied_index < COMPACTED_AFTER for status in answering(members)):
         fact = f"etcd {version} panics on requests of 3.5, and a new member would replay the whole raft log"
-        fix = f"use etcd 3.7.4 or later, or wait until the cluster has applied {COMPACTED_AFTER} writes"
+        fix = f"{_USE_A_LATER_3_7}, or wait until the cluster has applied {COMPACTED_AFTER} writes"
         yield Problem(Reason.UPGRADE_PATH, fact, fix)
 
 

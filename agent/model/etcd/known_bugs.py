@@ -74,6 +74,9 @@ def bugs_of(version: Number) -> list[KnownBug]:
 
 
 def fixed_release(line: Minor) -> Number:
-    """Return the oldest release of this line that has none of the known bugs, and is at least its minimum patch."""
+    """Return the oldest release of this line that has none of the known bugs, and is at least its minimum patch.
+
+    Every advice to install a release of a line names this one.
+    """
     fixes = [fixed for bug in KNOWN_BUGS for fixed in bug.fixed_in if fixed[:2] == line]
     return max([minimum_of(line), *fixes])

@@ -1,7 +1,7 @@
 """Facts about etcd's releases: the supported lines, the versions never to use, and what their tools can do.
 
 A version is a text as etcd prints it, and may be unparsable. The tests for a bug or an old patch are false for such a
-text, because they report only what is known. `advice_on` warns about the text itself.
+text, because they report only what is known. `version_advice.py` warns about the text itself.
 
 Sources: etcd's changelogs, advisories and upgrade guides. docs/tasks/upgrade.md shows `LINES` to operators.
 """
@@ -49,17 +49,6 @@ READS_V2_REQUESTS: Number = (3, 7, 4)
 
 UNDETERMINED: Minor = (3, 0)
 """etcd's `version.MinClusterVersion`: the cluster's version until the leader has heard from every member."""
-
-ADVICE = ("never-use", "end-of-life", "lost-promotions", "below-minimum", "untested", "unknown")
-"""The values of `Advice.kind`. A metric label, so the set is fixed."""
-
-
-@dataclass(frozen=True, slots=True)
-class Advice:
-    """Why the operator should install another version of etcd."""
-
-    kind: str  # one of ADVICE
-    why: str
 
 
 def number_of(version: str) -> Number | None:
@@ -168,15 +157,6 @@ def too_new_for_the_agent(version: str) -> str:
     return f"etcd {version} is newer than this agent supports"
 
 
-def what_to_install(version: str) -> str:
-    """Return which version to install. The advice stays within the current line unless that is at its end of life."""
-    number = number_of(version)
-    if number is None:
-        return "install a supported release of etcd (docs/tasks/upgrade.md)"
-    minor = max(number[:2], LINES[0].minor)
-    return f"install the newest etcd {dotted(minor)}, at least {dotted(minimum_of(minor))}"
-
-
 def fatal_bug(version: str) -> str | None:
     """Return the bug because of which this version must not be used, as words that follow the version, or None."""
     if version in CORRUPTING_VERSIONS:
@@ -205,27 +185,3 @@ def can_bump_revisions(version: str) -> bool:
     """Return whether this version's restore tool can bump revisions. An unparsable version counts as current."""
     number = number_of(version)
     return number is None or number >= BUMPS_SINCE
-
-
-def advice_on(version: str) -> Advice | None:
-    """Return why the operator should install another version, or None if no reason is known.
-
-    The bugs are tested before the minimum patch. A version with one of them is below its line's minimum too, and the
-    bug is the more specific reason.
-    """
-    number = number_of(version)
-    fix = what_to_install(version)
-    if number is None:
-        return Advice("unknown", f"{version!r} is not a known version of etcd")
-    if number[:2] < LINES[0].minor:
-        return Advice("end-of-life", f"etcd {version} gets no fixes any more: {fix}")
-    if is_untested(version):
-        return Advice("untested", f"{too_new_for_the_agent(version)}, so {WHAT_IS_UNTESTED}: {UPGRADE_THE_AGENT}")
-    if fault := fatal_bug(version):
-        return Advice("never-use", f"etcd {version} {fault}: {fix}")
-    if may_have_lost_promotions(version):
-        return Advice("lost-promotions", f"etcd {version} may forget that a learner was promoted: {fix}")
-    if is_below_minimum(version):
-        return Advice("below-minimum", f"etcd {version} cannot be upgraded to the next minor version: {fix}")
-
-    return None

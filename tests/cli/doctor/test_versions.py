@@ -31,7 +31,7 @@ def test_the_advised_release_passes() -> None:
         ("3.4.23", Level.WARNING, "gets no fixes any more"),
         ("3.6.2", Level.FAILURE, "can panic at every start"),
         ("3.6.8", Level.WARNING, "can be bypassed"),
-        ("3.6.10", Level.WARNING, "at least 3.6.11"),
+        ("3.6.10", Level.WARNING, "at least 3.6.18"),
         ("4.0.0", Level.WARNING, "never tested"),
         ("nightly", Level.UNKNOWN, "cannot be checked"),
         ("3.5.29", Level.WARNING, "CVE-2026-44283"),

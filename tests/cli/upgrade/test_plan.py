@@ -20,17 +20,17 @@ def problems(running: Running, target: str) -> list[list[str]]:
 @pytest.mark.parametrize(
     ("versions", "target", "steps"),
     [
-        (["3.5.27", V5], "3.7", ["3.5.32", "3.6.11", "3.7.4"]),
-        (["3.4.23"], "3.6", ["3.5.32", "3.6.11"]),
-        ([V5], V7, ["3.6.11", V7]),
-        ([V5, V6], "3.6", ["3.6.11"]),
-        (["3.6.2"], "3.6", ["3.6.11"]),
+        (["3.5.27", V5], "3.7", ["3.5.37", "3.6.18", "3.7.5"]),
+        (["3.4.23"], "3.6", ["3.5.37", "3.6.18"]),
+        ([V5], V7, ["3.6.18", V7]),
+        ([V5, V6], "3.6", ["3.6.18"]),
+        (["3.6.2"], "3.6", ["3.6.18"]),
         (["3.6.17", V6], V6, [V6]),
         ([V6], V6, []),
         ([V6], "3.6", []),
-        ([V6, None], "3.6", ["3.6.11"]),
-        ([V7], "3.5", ["3.6.11", "3.5.32"]),
-        ([V6, V7], "3.6", ["3.6.11"]),
+        ([V6, None], "3.6", ["3.6.18"]),
+        ([V7], "3.5", ["3.6.18", "3.5.37"]),
+        ([V6, V7], "3.6", ["3.6.18"]),
     ],
 )
 def test_the_steps(versions: list[str | None], target: str, steps: list[str]) -> None:
@@ -48,7 +48,7 @@ def test_each_problem_is_listed_at_its_step() -> None:
     assert first == ["i-c does not answer"]
     assert second == [
         "the settings do not fit: etcd 3.6 refuses v2-deprecation in [etcd] extra",
-        "etcd 3.6.11 needs a newer patch on i-a",
+        "etcd 3.6.18 needs a newer patch on i-a",
     ]
     assert "etcd 3.7 ignores experimental-memory-mlock" in third[-1]
 

@@ -3,7 +3,8 @@
 import pytest
 
 from agent.model.etcd import versions
-from agent.model.etcd.versions import ADVICE, advice_on, fatal_bug, is_newer_minor, minor_of, number_of
+from agent.model.etcd.version_advice import ADVICE, advice_on
+from agent.model.etcd.versions import fatal_bug, is_newer_minor, minor_of, number_of
 
 
 @pytest.mark.parametrize(

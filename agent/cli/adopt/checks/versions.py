@@ -16,16 +16,8 @@ from agent.cli.shared.known import known
 from agent.decide.upgrade import checks
 from agent.host.etcd_binary import EtcdBinary
 from agent.model.etcd.cluster import MemberStatus
-from agent.model.etcd.versions import (
-    LINES,
-    UPGRADE_THE_AGENT,
-    advice_on,
-    dotted,
-    fatal_bug,
-    is_untested,
-    minor_of,
-    what_to_install,
-)
+from agent.model.etcd.version_advice import advice_on, what_to_install
+from agent.model.etcd.versions import LINES, UPGRADE_THE_AGENT, dotted, fatal_bug, is_untested, minor_of
 from agent.model.known import Unknown
 from agent.model.policy import Policy
 from agent.settings.schema import Settings
