@@ -3,6 +3,7 @@
 Import no third-party library here: tools/choose_etcd checks an etcd with it before any library is installed.
 """
 
+import os
 import re
 import shutil
 import subprocess
@@ -17,6 +18,8 @@ from agent.system.programs import run_program
 
 VERSION = re.compile(r"^etcd Version: (\S+)", re.MULTILINE)
 VERSION_TIMEOUT = timedelta(seconds=10)
+TOOL_VERSION = re.compile(r"^(?:etcdutl|etcdctl) version: (\S+)", re.MULTILINE)
+TOOL_TIMEOUT_SECONDS = 10
 
 
 class EtcdBinary:
@@ -64,6 +67,23 @@ def tool_beside(binary: str | Path, tool: str) -> Path | None:
         if path is not None:
             return Path(path)
     return None
+
+
+def tool_version(tool: Path) -> str:
+    """Return the version that `etcdutl version` or `etcdctl version` prints. Raise Refused if there is none."""
+    with durable_files.refusing(f"running {tool} version"):
+        try:
+            done = run_program(
+                [tool, "version"],
+                TOOL_TIMEOUT_SECONDS,
+                {"PATH": os.environ.get("PATH", ""), "ETCDCTL_API": "3"},  # the tool's whole environment
+            )
+        except subprocess.TimeoutExpired as error:
+            raise Refused(f"{tool} version timed out", UnknownReason.TIMEOUT) from error
+    match = TOOL_VERSION.search(done.stdout)
+    if match is None:
+        raise Refused(f"{tool} version printed no version", UnknownReason.MALFORMED)
+    return match[1]
 
 
 def file_stamp(path: Path) -> object:

@@ -6,16 +6,12 @@ etcd's bugs come from two lists:
 - `agent.model.etcd.known_bugs` has further ones. It only informs the operator: the agent never acts on it.
 """
 
-import os
-import re
-import subprocess
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 
 from agent.cli.shared.finding import Finding, failure, ok, unknown, warning
 from agent.cli.shared.known import known
-from agent.host.etcd_binary import EtcdBinary
+from agent.host.etcd_binary import EtcdBinary, tool_version
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
 from agent.host.etcd_trial import try_flags
 from agent.model.etcd.flags import Effect, FlagVerdict, fix_for
@@ -34,15 +30,9 @@ from agent.model.etcd.versions import (
     number_of,
     skips_reads,
 )
-from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Settings
-from agent.system import durable_files
-from agent.system.programs import run_program
 from agent.wiring.tls_files import key_kinds
-
-TOOL_VERSION = re.compile(r"^(?:etcdutl|etcdctl) version: (\S+)", re.MULTILINE)
-TOOL_TIMEOUT_SECONDS = 10
 
 SPLITS_THE_CLUSTER = (
     "with several voters, a transaction whose read fails is refused by one member and applied by the others, "
@@ -83,7 +73,7 @@ def read(binary: str, *, wants_bump: bool) -> Installed:
     return Installed(
         etcd=known(EtcdBinary(binary).version),
         tool=tool if isinstance(tool, Unknown) else str(tool),
-        tool_version=tool if isinstance(tool, Unknown) else known(lambda: _tool_version(tool)),
+        tool_version=tool if isinstance(tool, Unknown) else known(lambda: tool_version(tool)),
         bumps=tool if isinstance(tool, Unknown) else known(lambda: can_bump_revisions(tool)),
         wants_bump=wants_bump,
     )
@@ -92,23 +82,6 @@ def read(binary: str, *, wants_bump: bool) -> Installed:
 def read_flags(binary: str, version: str | Unknown, extra: Mapping[str, str]) -> tuple[FlagVerdict, ...] | Unknown:
     """Try the flags with the installed etcd, and return a verdict for each one that it does not accept."""
     return version if isinstance(version, Unknown) else known(lambda: try_flags(binary, version, extra))
-
-
-def _tool_version(tool: Path) -> str:
-    """Return the version that `etcdutl version` or `etcdctl version` prints. Raise Refused if there is none."""
-    with durable_files.refusing(f"running {tool} version"):
-        try:
-            done = run_program(
-                [tool, "version"],
-                TOOL_TIMEOUT_SECONDS,
-                {"PATH": os.environ.get("PATH", ""), "ETCDCTL_API": "3"},  # the tool's whole environment
-            )
-        except subprocess.TimeoutExpired as error:
-            raise Refused(f"{tool} version timed out", UnknownReason.TIMEOUT) from error
-    match = TOOL_VERSION.search(done.stdout)
-    if match is None:
-        raise Refused(f"{tool} version printed no version", UnknownReason.MALFORMED)
-    return match[1]
 
 
 # ---- checking: pure --------------------------------------------------------------------------------------------------

@@ -29,7 +29,7 @@ from agent.cli.shared.settings_arguments import add_settings_arguments, load_set
 from agent.cli.shared.suggestions import SuggestingParser
 from agent.etcd.channels import TlsFiles
 from agent.etcd.etcdctl_login import with_complete_login
-from agent.host.etcd_binary import tool_beside
+from agent.host.etcd_binary import tool_beside, tool_version
 from agent.model.commands import advised
 from agent.model.etcd.etcdctl_line import NAMES_A_USER, NAMES_ENDPOINTS, EtcdctlLine
 from agent.model.etcd.etcdctl_options import divided
@@ -91,7 +91,10 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
     # `help` and `version`, for example, must work without settings or AWS credentials. Without settings, `etcd.binary`
     # is unknown, so take the etcdctl that belongs to the `etcd` on PATH.
     if not plan.needs_a_cluster(line):
-        _become(line.command(_program("etcd"), {}), line.environment)
+        program = _program("etcd")
+        if moved := plan.moved_to_etcdutl(line):
+            plan.refuse_if_dropped(moved, tool_version(Path(program)))
+        _become(line.command(program, {}), line.environment)
 
     clients = Wiring(_with_own_certificate(load_settings(args), line))
     program = _program(clients.settings.etcd.binary)

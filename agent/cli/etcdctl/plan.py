@@ -16,6 +16,7 @@ from agent.model.bucket.newest_generation import NewestGeneration
 from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.etcd.comparison import at_a_glance
 from agent.model.etcd.etcdctl_line import PREFIX, EtcdctlLine, variable_of
+from agent.model.etcd.versions import is_newer_minor
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
@@ -41,6 +42,18 @@ After a timeout, etcdctl goes on to the next member, while the previous one stil
 members would then be out of service at once.
 """
 
+LAST_LINE_WITH_FILES = "3.5"
+IN_ETCDUTL = {
+    "snapshot status": "for a file, run `etcdutl snapshot status FILE`. `snapshot verify` checks one in the bucket",
+    "snapshot restore": "`recover --from FILE` replaces the cluster's data. To write only a data directory, run "
+    "`etcdutl snapshot restore FILE --data-dir DIR`",
+    "defrag --data-dir": "run `etcdutl defrag --data-dir DIR`, while no etcd uses that directory",
+}
+"""The commands on files that etcdctl has only up to that line, each with what to run instead.
+
+A later etcdctl answers the first two with its help and the exit code 0, so a script would take a bad file for checked.
+"""
+
 
 # ---- the arguments and the environment -------------------------------------------------------------------------------
 
@@ -57,8 +70,27 @@ def line_of(words: Sequence[str], inherited: Mapping[str, str], *, as_json: bool
 
 
 def needs_a_cluster(line: EtcdctlLine) -> bool:
-    """Return False for a line that talks to no member: no verb, help, the version, or work on a data directory."""
-    return bool(line.verb) and not line.has_flag("help", "data-dir") and not line.runs("help", "version")
+    """Return False for a line that talks to no member: no verb, help, the version, or work on files."""
+    works_on_files = line.has_flag("data-dir") or moved_to_etcdutl(line) is not None
+    return bool(line.verb) and not line.has_flag("help") and not line.runs("help", "version") and not works_on_files
+
+
+def moved_to_etcdutl(line: EtcdctlLine) -> str | None:
+    """Return the line's key in `IN_ETCDUTL`, or None if every supported etcdctl runs that line."""
+    if line.runs("defrag") and line.has_flag("data-dir"):
+        return "defrag --data-dir"
+
+    # A verb may be shortened, and the later releases take `snapshot s` for `snapshot save`.
+    if line.runs("snapshot") and not "save".startswith(line.second_verb):
+        return next((moved for moved in IN_ETCDUTL if moved.startswith(f"snapshot {line.second_verb}")), None)
+    return None
+
+
+def refuse_if_dropped(moved: str, version: str) -> None:
+    """Raise Refused unless the etcdctl of this version of etcd still has that command of `IN_ETCDUTL`."""
+    if is_newer_minor(version, than=LAST_LINE_WITH_FILES):
+        why = f"etcd {version} is installed, and its etcdctl has no `{moved}`"
+        raise _refusal(f"{why}: {IN_ETCDUTL[moved]}")
 
 
 def timeouts(line: EtcdctlLine) -> dict[str, str]:

@@ -4,9 +4,9 @@ The agent runs etcdctl for a user, and whatever the user has given takes precede
 ways: as an argument (`--user`), or as an environment variable (`ETCDCTL_USER`). Flags are named without dashes here.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import islice, pairwise
 
 PREFIX = "ETCDCTL_"
 
@@ -43,17 +43,27 @@ class EtcdctlLine:
         return self.words[: self.words.index("--")] if "--" in self.words else self.words
 
     @property
-    def verb(self) -> str:
-        """The first word that is neither a flag nor its value, or ""."""
+    def _positional(self) -> Iterator[str]:
+        """The words before `--` that are neither a flag nor its value. After the verb's own flags, it may skip one."""
         words = iter(self._before_operands)
         for word in words:
             if not word.startswith("-"):
-                return word
+                yield word
+                continue
             # A flag has its value in the same word, as in `--write-out=json` or `-wjson`, or else in the next word.
             has_value = "=" in word or (not word.startswith("--") and len(word) > len("-w"))
             if not has_value and not word.startswith(SWITCHES):
                 next(words, None)
-        return ""
+
+    @property
+    def verb(self) -> str:
+        """The first word that is neither a flag nor its value, or ""."""
+        return next(self._positional, "")
+
+    @property
+    def second_verb(self) -> str:
+        """The next such word, as `save` in `snapshot save`, or ""."""
+        return next(islice(self._positional, 1, None), "")
 
     def runs(self, *verbs: str) -> bool:
         """Return whether it runs one of these verbs. etcdctl accepts a shortened verb, such as `snap`."""

@@ -185,6 +185,13 @@ def test_a_user_who_cannot_read_the_agents_key_gets_none_from_the_instance_role(
     assert "(Permission denied): run this as root" in done.stderr
 
 
+@pytest.mark.parametrize("words", [("snapshot", "status"), ("defrag", "--data-dir")])
+def test_a_command_on_a_missing_file_fails_and_names_etcdutl(words, tmp_path):
+    ended = typed(*words, tmp_path / "missing")
+    assert ended.returncode == 1
+    assert f"`etcdutl {words[0]}" in " ".join(ended.stderr.split())
+
+
 def test_help_needs_no_cluster_and_a_mistake_is_named(tmp_path):
     assert "Defragments" in typed("defrag", "--help").stdout
     missing = typed("version", PATH=str(tmp_path))

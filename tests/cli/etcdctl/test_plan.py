@@ -207,3 +207,29 @@ def test_only_members_get_the_password(flags, stays):
 def test_the_last_flag_counts_and_a_variable_only_without_one():
     assert line("get a --dial-timeout 1s --dial-timeout=2s", ETCDCTL_DIAL_TIMEOUT="3s").value("dial-timeout") == "2s"
     assert line("get a", ETCDCTL_DIAL_TIMEOUT="3s").value("dial-timeout") == "3s"
+
+
+@pytest.mark.parametrize(
+    ("text", "moved"),
+    [
+        ("snapshot status a.db", "snapshot status"),
+        ("-w table snap --hex st a.db", "snapshot status"),
+        ("snapshot restore a.db --data-dir d", "snapshot restore"),
+        ("defrag --data-dir=d", "defrag --data-dir"),
+        ("snapshot save status", None),
+        ("snapshot s a.db", None),
+        ("snapshot", None),
+        ("snapshot other", None),
+        ("endpoint status", None),
+        ("defrag", None),
+    ],
+)
+def test_a_command_on_files_is_recognised_and_needs_no_cluster(text, moved):
+    assert plan.moved_to_etcdutl(line(text)) == moved
+    assert plan.needs_a_cluster(line(text)) == (moved is None)
+
+
+def test_only_the_etcdctl_of_3_5_gets_such_a_command():
+    plan.refuse_if_dropped("snapshot status", "3.5.37")
+    with pytest.raises(Refused, match=r"has no `snapshot status`: .* `etcdutl snapshot status FILE`"):
+        plan.refuse_if_dropped("snapshot status", "3.6.0")
