@@ -4,8 +4,11 @@ A text is read only if it has one meaning. For any other text, `NotAQuantity` na
 """
 
 import re
+from collections.abc import Iterable
 from datetime import timedelta
 from fractions import Fraction
+
+from agent.model.units import one_of
 
 _LONGEST_TEXT = 100  # in characters
 _NUMBER = r"[0-9]+(?:\.[0-9]+)?|\.[0-9]+"
@@ -13,6 +16,19 @@ _NUMBER = r"[0-9]+(?:\.[0-9]+)?|\.[0-9]+"
 
 class NotAQuantity(ValueError):
     """A text that is no duration or no size. `str()` is the cause, or empty if the text does not resemble one."""
+
+
+class LacksAUnit(NotAQuantity):
+    """A number in a duration that has no unit."""
+
+    def __init__(self, number: str) -> None:
+        self.number = number
+        super().__init__(self.advising(number + unit for unit in "smhd"))
+
+    def advising(self, texts: Iterable[str]) -> str:
+        """Return the cause, with the advice to write one of these texts, if there are any."""
+        choices = one_of(f'"{text}"' for text in texts)
+        return f"{self.number} has no unit{choices and ': write '}{choices}"
 
 
 # Durations
@@ -64,7 +80,7 @@ def read_duration(text: str, bare_unit: str = "") -> timedelta:
 def _unit_length(number: str, unit: str) -> int:
     """Return the microseconds in a unit of time. `number` is only for the error message."""
     if not unit:
-        raise NotAQuantity(f'{number} has no unit: write "{number}s", "{number}m" or "{number}h"')
+        raise LacksAUnit(number)
     if unit == "M":
         raise NotAQuantity(f'"M" can mean minutes or months: write "{number}min", or a number of days')
     if re.fullmatch(r"mo|mon|months?|y|yrs?|years?", unit.lower()):

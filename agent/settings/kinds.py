@@ -10,7 +10,7 @@ release can read too.
 import ipaddress
 import re
 import reprlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Protocol
 
 from agent.model.limits import SETTING_ENTRIES, SETTING_TEXT
-from agent.model.quantities import NotAQuantity, read_duration, read_size
+from agent.model.quantities import LacksAUnit, NotAQuantity, read_duration, read_size
 from agent.model.units import one_of
 from agent.model.window import NotAWindow, Window
 from agent.settings import toml as settings_toml
@@ -257,7 +257,17 @@ class Duration:
     def expected(self) -> str:
         low = duration_text(self.minimum)
         high = duration_text(self.maximum)
-        return f'a duration from {low} to {high}, such as "500ms", "5s" or "2m"'
+        examples = self._allowed_of(("500ms", "5s", "2m", "1h", "30d"))[:3] or [low]
+        return f"a duration from {low} to {high}, such as {one_of(map(quoted, examples))}"
+
+    def _allowed_of(self, texts: Iterable[str]) -> list[str]:
+        """Return the texts that are durations within the limits, so that no advice names one that is refused."""
+        allowed = []
+        for text in texts:
+            with suppress(NotAQuantity):
+                if self.minimum <= read_duration(text) <= self.maximum:
+                    allowed.append(text)
+        return allowed
 
     def read(self, raw: object) -> timedelta:
         # A number, such as 0 or a TTL of 30, is read like its text. `read_duration` decides whether it may lack a unit.
@@ -268,6 +278,9 @@ class Duration:
     def read_text(self, text: str) -> timedelta:
         try:
             duration = read_duration(text, self.bare_unit)
+        except LacksAUnit as cause:
+            with_a_unit = self._allowed_of(text.strip() + unit for unit in ("ms", "s", "m", "h", "d"))
+            raise InvalidValue(self.expected, cause.advising(with_a_unit)) from None
         except NotAQuantity as cause:
             raise InvalidValue(self.expected, str(cause)) from None
         if not self.minimum <= duration <= self.maximum:

@@ -66,7 +66,11 @@ def add_options(parser: argparse.ArgumentParser, *, finish: str, back: str) -> N
     parser.add_argument("--one-zone", action="store_true", help="accept that all remaining voters are in one zone")
     parser.add_argument("--steps", type=_count, metavar="N", help="stop after N steps; run it again to go on")
     parser.add_argument(
-        "--timeout", type=timeout_argument, default="30m", metavar="TIME", help="stop waiting after this (default: 30m)"
+        "--timeout",
+        type=timeout_argument,
+        default="30m",
+        metavar="DURATION",
+        help="stop waiting after this (default: 30m)",
     )
     parser.add_argument(
         "--via", metavar="COMMAND", help="status: runs a program on a member's machine, as 'ssh admin@{host}' does"

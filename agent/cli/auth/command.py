@@ -77,7 +77,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     status.add_argument("--json", action="store_true", help="print JSON")
     enable = verbs.add_parser("enable", help="check the agents' credentials, and switch it on", description=ENABLE)
     enable.add_argument(
-        "--timeout", type=timeout_argument, default="2m", help="how long to wait for the agents (default: %(default)s)"
+        "--timeout",
+        type=timeout_argument,
+        default="2m",
+        metavar="DURATION",
+        help="how long to wait for the agents (default: %(default)s)",
     )
     disable = verbs.add_parser("disable", help="switch it off; users and roles are kept")
     for verb in (enable, disable):

@@ -7,10 +7,16 @@ from datetime import timedelta
 from agent.settings.kinds import Duration, Integer, InvalidValue
 
 TIMEOUT = Duration(timedelta(seconds=1), timedelta(days=7))
+WAIT = Duration(timedelta(0), timedelta(days=7), bare_unit="s")
 
 
 def timeout_argument(text: str) -> timedelta:
     return _read(TIMEOUT.read_text, TIMEOUT.expected, text)
+
+
+def wait_in_seconds(text: str) -> float:
+    """Read a duration that may be 0. A number without a unit counts in seconds."""
+    return _read(WAIT.read_text, WAIT.expected, text).total_seconds()
 
 
 def number_up_to(most: int) -> Callable[[str], int]:
@@ -22,5 +28,6 @@ def number_up_to(most: int) -> Callable[[str], int]:
 def _read[T](read: Callable[[str], T], expected: str, text: str) -> T:
     try:
         return read(text)
-    except InvalidValue:
-        raise argparse.ArgumentTypeError(f"expected {expected}, got {text!r}") from None
+    except InvalidValue as error:
+        cause = f"; {error.cause}" if error.cause else ""
+        raise argparse.ArgumentTypeError(f"expected {expected}, got {text!r}{cause}") from None

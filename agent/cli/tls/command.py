@@ -155,7 +155,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--out", required=True, type=Path, metavar="DIR", help="where to write NAME.crt, NAME.key, ca.crt"
     )
     issue.add_argument(
-        "--life", default="30d", metavar="TIME", help="the certificate's lifetime (default: %(default)s)"
+        "--life", default="30d", metavar="DURATION", help="the certificate's lifetime (default: %(default)s)"
     )
     forget = verb("forget", _forget, "stop warning of a client's certificate that is no longer in use", FORGET)
     forget.add_argument("--client", required=True, metavar="NAME", help="the client, as `tls status` lists it")

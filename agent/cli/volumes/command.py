@@ -24,9 +24,10 @@ from pathlib import Path
 
 from agent.cli.shared import console
 from agent.cli.shared.confirming import NOT_DELETED, Concern, confirmed, name_subject, require_word
+from agent.cli.shared.operator_input import wait_in_seconds
 from agent.cli.shared.recording import changed
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.cli.volumes.new_volume import seconds, volume_id
+from agent.cli.volumes.new_volume import volume_id
 from agent.model.commands import advised
 from agent.model.faults import Refused
 from agent.model.ids import VolumeId
@@ -76,7 +77,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     attach = verbs.add_parser("attach", help="give this instance a volume of the cluster", description=ATTACH)
     detach = verbs.add_parser("detach", help="release the volume of this terminating instance", description=DETACH)
     detach.add_argument(
-        "--wait", type=seconds, default=60, metavar="SECONDS", help="how long to wait for EC2 (default: %(default)s)"
+        "--wait",
+        type=wait_in_seconds,
+        default=60,
+        metavar="SECONDS",
+        help="how long to wait for EC2 (default: %(default)s)",
     )
     detach.add_argument("--hook-only", action="store_true", help="the volume may be in use: only complete the hook")
     detach.add_argument("--dry-run", action="store_true", help="only check that this instance is terminating")

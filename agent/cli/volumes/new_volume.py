@@ -12,19 +12,17 @@ There are two checks, both in `plan/freshness.py`:
 """
 
 import argparse
-import math
 import re
-from contextlib import suppress
 from pathlib import Path
 
 lazy from tenacity import Retrying, retry_if_exception, stop_after_delay, wait_fixed
 
 from agent.cli.shared import console
+from agent.cli.shared.operator_input import wait_in_seconds
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import VOLUME_ID, InstanceId, VolumeId
 from agent.model.known import UnknownReason
-from agent.model.quantities import NotAQuantity, read_duration
 lazy from agent.cli.volumes.origin import BOOTS, attached_here
 lazy from agent.cli.volumes.plan.freshness import why_kept_is_not_new, why_not_new
 lazy from agent.wiring.clients import Wiring
@@ -44,7 +42,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
     parser.add_argument("volume", type=volume_id, metavar="VOLUME", help="a volume ID, such as vol-0123456789abcdef0")
     parser.add_argument(
-        "--wait", type=seconds, default=0, metavar="SECONDS", help="how long to retry if AWS fails or denies the call"
+        "--wait",
+        type=wait_in_seconds,
+        default=0,
+        metavar="SECONDS",
+        help="how long to retry if AWS fails or denies the call",
     )
     parser.add_argument("--boots", type=Path, help=argparse.SUPPRESS)  # for tests: replaces `origin.BOOTS`
     add_settings_arguments(parser, for_units=True)  # only --config and --set: the command runs in a unit, at boot
@@ -55,19 +57,6 @@ def volume_id(text: str) -> VolumeId:
     if not re.fullmatch(VOLUME_ID, text):
         raise argparse.ArgumentTypeError(f"{text!r} is not a volume ID, such as vol-0123456789abcdef0")
     return VolumeId(text)
-
-
-def seconds(text: str) -> float:
-    """Parse a number of seconds or a duration such as 3m, for argparse."""
-    try:
-        number = float(text)
-    except ValueError:
-        number = math.nan  # fails the check below, unless the text is a duration
-        with suppress(NotAQuantity):
-            number = read_duration(text).total_seconds()
-    if not 0 <= number < math.inf:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds, such as 180, or a duration, such as 3m")
-    return number
 
 
 def _new_volume(args: argparse.Namespace) -> int:
