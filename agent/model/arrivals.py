@@ -1,9 +1,10 @@
-"""Reads the facts that only a sentence states, when it arrives from the stored history or from another agent.
+"""Reads the facts that only a sentence states, when it arrives from the bucket or from another agent.
 
 Code reads fields, and never a sentence. No other module may make an exception to that.
 
 - Release 0.7.0 and earlier stored a change's event only in its sentence. `changes_in` adds the missing fields. The
   words of `_SENTENCES` are the stored ones, and stay as they are when a message is reworded.
+- Earlier releases did the same in the record of a restore test, and in the hold that stops a cluster.
 - An agent's reasons have no fields for their parts. The last release writes and reads the same words.
 """
 
@@ -38,6 +39,33 @@ def denial_in(line: str) -> tuple[str, str] | None:
 def awaited_at_start(body: str) -> str:
     """Return what a starting agent waits for, by the text with which its `/view` answers 503. "": it does not say."""
     return body.partition("; waiting for ")[2].strip()
+
+
+# ---- Restore tests and holds
+
+_CARRIED_BY_0_8_0 = "an earlier test of this snapshot failed, and this one could not compare all its keys"
+_UNUSABLE_BY_0_7_0 = re.compile(r"s3://\S+: (.*?); restore an older one \(`etcd-asg-agent snapshot list`\)")
+
+STOP_REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
+"""The beginning of the reason of every stop. A stop without a `writer` is recognised by it, so it must not change.
+
+The stops of `--from` and `--planned` have it too, although it names `--at`.
+"""
+
+
+def states_a_carried_failure(detail: str) -> bool:
+    """Return whether a restore test's failure is an earlier test's, for a record without the field `carried`."""
+    return detail.startswith(_CARRIED_BY_0_8_0)
+
+
+def without_advice_to_restore(detail: str) -> str:
+    """Return a restore test's detail. 0.7.0 stored an error's advice, which is wrong for a cluster that serves."""
+    return _UNUSABLE_BY_0_7_0.sub(r"the snapshot is unusable: \1", detail)
+
+
+def states_a_stop(why: str) -> bool:
+    """Return whether a hold's reason is that of a `recover` that stops the cluster."""
+    return why.startswith(STOP_REASON)
 
 
 # ---- Changes

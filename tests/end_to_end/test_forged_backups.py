@@ -12,9 +12,9 @@ from botocore.exceptions import ClientError
 
 from agent.bucket import chunk_format
 from agent.bucket.chunk_store import chunk_key
+from agent.model.arrivals import STOP_REASON
 from agent.model.bucket.generation import GenerationRecord, SourceSnapshot
 from agent.model.bucket.snapshot import SnapshotName
-from agent.model.bucket.stored_hold import STOP_REASON
 from agent.model.hold import Hold
 from lab.aws.foundation import client
 from tests.kit.lab import recovery

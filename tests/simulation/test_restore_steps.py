@@ -9,7 +9,7 @@ from itertools import groupby
 
 import pytest
 
-from agent.model.bucket.stored_hold import STOP_REASON
+from agent.model.arrivals import STOP_REASON
 from agent.model.hold import Hold
 from tests.simulation.scenes.restore_scenes import (
     FROM_COPY,

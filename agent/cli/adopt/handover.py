@@ -9,7 +9,6 @@ steps, warns of what they risk, and asks. `follow` then prints their progress.
 """
 
 import argparse
-import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
@@ -341,16 +340,12 @@ def _without_repeated_waits(
 
     Raise Unavailable if nothing new was yielded for `timeout`.
     """
-    waits_shown: set[tuple[int, str]] = set()
+    waits_shown: list[object] = []
     last_news_at = clients.clock.now()
     for chosen, facts in results:
-        # Digits are ignored, so that a wait is not shown again whenever a figure such as a lag changes. That would also
-        # hide the progress from "2 healthy voters" to "3 healthy voters", so the number of voters is compared too.
-        voters = sum(not member.is_learner for member in facts.members)
-        gist = voters, re.sub(r"\d+", "", chosen.text)
-        if not isinstance(chosen, Await) or gist not in waits_shown:
+        if not isinstance(chosen, Await) or chosen.identity not in waits_shown:
             # Remember a new wait. Any other result ends the waiting, so the same wait may be shown again after it.
-            waits_shown = {*waits_shown, gist} if isinstance(chosen, Await) else set()
+            waits_shown = [*waits_shown, chosen.identity] if isinstance(chosen, Await) else []
             last_news_at = clients.clock.now()
             yield chosen, facts
         elif clients.clock.now() - last_news_at >= timeout:

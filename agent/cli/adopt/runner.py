@@ -24,7 +24,7 @@ from agent.model.bucket.handover import Handover
 from agent.model.bucket.provenance import Provenance
 from agent.model.decision.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.etcd.cluster import Answers, Member, Membership
-from agent.model.faults import CallError, NothingChanged, try_read
+from agent.model.faults import NothingChanged, Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory.learners import Tracks, start_time_in, tracks_after, tracks_with_starts
@@ -96,8 +96,8 @@ def run(
                 removed_id = chosen.change.member
                 removed += (member for member in facts.members if member.id == removed_id)
                 ending |= {url for member_id, url in facts.urls.items() if member_id == removed_id}
-        except CallError as trouble:
-            chosen = Await(str(trouble))
+        except (Unavailable, Refused) as trouble:
+            chosen = Await(str(trouble), gist=(type(trouble), trouble.unknown.why))
 
         yield chosen, facts
         if isinstance(chosen, Done | Refusal):

@@ -10,7 +10,9 @@ In this file, a *record* is the stored result of one restore test, and not a gen
 from collections.abc import Iterable
 from dataclasses import replace
 
-from agent.model.bucket.snapshot import CARRIED, RestoreTestRecord, RestoreTestResult
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
+
+CARRIED = "an earlier test of this snapshot failed, and this one could not compare all its keys: take a new snapshot"
 
 
 def with_earlier_failure(

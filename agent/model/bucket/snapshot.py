@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 
+from agent.model.arrivals import states_a_carried_failure, without_advice_to_restore
 from agent.model.aws.archived_objects import Archived
 from agent.model.documents import Document, dump
 from agent.model.etcd.accounts import Accounts
@@ -504,13 +505,6 @@ class RestoreTestResult(StrEnum):
     SKIPPED = "skipped"  # not tried, for lack of disk space, of memory or of a new enough etcd
 
 
-CARRIED = "an earlier test of this snapshot failed, and this one could not compare all its keys: take a new snapshot"
-"""Begins the detail of a failure that is carried over. Only that marks it in the bucket, so it must not change."""
-
-_UNUSABLE_BY_0_7_0 = re.compile(r"s3://\S+: (.*?); restore an older one \(`etcd-asg-agent snapshot list`\)")
-"""0.7.0 stores the download's whole error. Its advice is wrong for a cluster that serves."""
-
-
 @dataclass(frozen=True, slots=True)
 class RestoreTestRecord:
     """`drills/…json`: the record of a restore test, which restores a snapshot and compares it with a member."""
@@ -544,6 +538,7 @@ class RestoreTestRecord:
             duration_milliseconds=round(self.duration_seconds * 1000),
             **({} if self.compared_keys is None else {"compared_keys": self.compared_keys}),
             **({"instance_at_fault": True} if self.instance_at_fault else {}),
+            carried=self.is_carried,
         )
 
     @classmethod
@@ -551,7 +546,7 @@ class RestoreTestRecord:
         doc = Document(text)
         name = _name(doc)
         took = doc.integer("duration_milliseconds") / 1000
-        detail = _UNUSABLE_BY_0_7_0.sub(r"the snapshot is unusable: \1", clipped(doc.text("detail")))
+        detail = without_advice_to_restore(clipped(doc.text("detail")))
         return cls(
             name,
             InstanceId(doc.text("instance")),
@@ -560,5 +555,5 @@ class RestoreTestRecord:
             took,
             compared_keys=None if doc.lacks("compared_keys") else doc.flag("compared_keys"),
             instance_at_fault=not doc.lacks("instance_at_fault") and doc.flag("instance_at_fault"),
-            is_carried=detail.startswith(CARRIED),
+            is_carried=states_a_carried_failure(detail) if doc.lacks("carried") else doc.flag("carried"),
         )

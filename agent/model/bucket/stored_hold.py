@@ -16,18 +16,13 @@ A command that cannot read the hold overwrites it at any stage, and so drops the
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from agent.model.arrivals import states_a_stop
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.documents import Document, dump, load
 from agent.model.hold import Hold, released
 
 NO_OBJECT = ""
 ANY_VERSION = None  # the ETag is unknown, so a write is unconditional
-
-STOP_REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
-"""The beginning of the reason of every stop. A stop without a `writer` is recognised by it, so it must not change.
-
-The stops of `--from` and `--planned` have it too, although it names `--at`.
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +43,7 @@ class StoredHold:
 
         A stop has only its reason if one of its fields is invalid, or if release 0.3.0 or older has stored it.
         """
-        return self.hold is not None and (bool(self.writer) or self.hold.why.startswith(STOP_REASON))
+        return self.hold is not None and (bool(self.writer) or states_a_stop(self.hold.why))
 
     def has_held_for(self, record: GenerationRecord) -> bool:
         """Return whether the stop's hold lasted until this record was written.

@@ -1,5 +1,6 @@
 """When a snapshot's failed restore test stays in force."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -50,6 +51,14 @@ def test_a_stored_record_says_whether_its_instance_was_at_fault() -> None:
 def test_the_detail_does_not_grow_with_each_test() -> None:
     once = with_earlier_failure(BLIND, [FAILURE], is_complete=False)
     assert with_earlier_failure(BLIND, [RestoreTestRecord.from_json(once.to_json())], is_complete=False) == once
+
+
+def test_a_carried_failure_is_known_by_its_field_and_only_in_a_record_of_0_8_0_by_its_words() -> None:
+    carried = with_earlier_failure(BLIND, [FAILURE], is_complete=False)
+    assert RestoreTestRecord.from_json(replace(carried, detail="other words").to_json()).is_carried
+    for record in (carried, FAILURE):
+        released = {name: value for name, value in json.loads(record.to_json()).items() if name != "carried"}
+        assert RestoreTestRecord.from_json(json.dumps(released)).is_carried == record.is_carried
 
 
 def test_a_failure_that_0_7_0_has_stored_advises_no_restore() -> None:

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.bucket.stored_hold import STOP_REASON, StoredHold
+from agent.model.arrivals import STOP_REASON
+from agent.model.bucket.stored_hold import StoredHold
 from agent.model.hold import Hold
 from tests.kit.examples.cluster import NOW, A, record
 

@@ -13,6 +13,7 @@ from agent.cli.adopt.plan import values
 from agent.decide.shared.fitness import Fitness
 from agent.decide.shared.voters import has_no_room, voters_wanted
 from agent.model.aws.fleet import Fleet
+from agent.model.aws.standing import Grade
 from agent.model.bucket.handover import Direction
 from agent.model.etcd.cluster import Member, Membership, quorum_of
 from agent.model.etcd.comparison import at_a_glance
@@ -59,9 +60,9 @@ class Cluster:
 def cluster_of(facts: values.Facts) -> Cluster | values.Await:
     """Return the cluster, or what to wait for if a fact that every step needs is missing."""
     if isinstance(facts.membership, Unknown):
-        return values.Await(f"no quorum answers: {facts.membership.detail}")
+        return values.Await(f"no quorum answers: {facts.membership.detail}", gist=("quorum", facts.membership.why))
     if isinstance(facts.fleet, Unknown):
-        return values.Await(f"EC2 did not list the group: {facts.fleet.detail}")
+        return values.Await(f"EC2 did not list the group: {facts.fleet.detail}", gist=("EC2", facts.fleet.why))
     leader = Fitness(facts.membership, facts.statuses, fleet=None).leader  # the statuses alone show the leader
     if leader is None:
         return values.Await("the leader does not answer, or an election is under way")
@@ -112,7 +113,7 @@ def why_voters_are_missing(cluster: Cluster) -> str | None:
 
     # Explain the shortage. An unmanaged learner takes the only learner slot, and etcd may refuse every join while a
     # voter is down. No agent removes an unmanaged member, so the operator has to.
-    unfit = "".join(f"; {voter} {cluster.fitness.why_unfit(voter)}" for voter in voters if voter not in fit)
+    unfit = "".join(f"; {voter} {_why_unfit(cluster, voter)}" for voter in voters if voter not in fit)
     blocking = (
         member
         for member in cluster.membership.members
@@ -157,5 +158,15 @@ def why_others_are_not_ready(cluster: Cluster) -> str | None:
         return "every voter has an agent, so no member could take the cluster: add some with `release`"
     if len(fit) >= quorum_of(len(unmanaged)):
         return None
-    unfit = "; ".join(f"{member} {cluster.fitness.why_unfit(member)}" for member in unmanaged if member not in fit)
+    unfit = "; ".join(f"{member} {_why_unfit(cluster, member)}" for member in unmanaged if member not in fit)
     return f"the members without an agent would have no quorum of their own: {unfit}"
+
+
+def _why_unfit(cluster: Cluster, voter: Member) -> str:
+    """Return why the voter is not fit. The phrase has no number of raft entries, which would make each wait new."""
+    without_figures = {
+        Grade.LAGS: "does not keep up with the leader",
+        Grade.STALLED: "does not apply what the leader commits",
+    }
+    standing = cluster.fitness.standing(voter)
+    return without_figures.get(standing.grade, standing.why)

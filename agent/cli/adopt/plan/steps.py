@@ -261,7 +261,8 @@ def _await_agents(cluster: readiness.Cluster) -> Await | Done | Refusal:
             then = "Then run `adopt` again; `adopt --back` undoes the adoption"
             return Refusal(f"{name} cannot join: {alert.because}. On {name}: {alert.hint}. {then}")
     alerts = (f"{name} alerts: {alert.because}" for name, alert in cluster.facts.alerts.items())
-    return Await("; ".join([why, *alerts]))
+    reasons = {name: alert.reason for name, alert in cluster.facts.alerts.items()}
+    return Await("; ".join([why, *alerts]), gist=(why, reasons))
 
 
 def _add_newcomers(cluster: readiness.Cluster, request: Request, entry: Handover) -> Next:

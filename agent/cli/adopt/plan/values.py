@@ -5,7 +5,7 @@ A handover has two sides, the fleet's members and the unmanaged ones. Its state 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import Enum
 
@@ -158,6 +158,13 @@ class Await:
 
     text: str
     to_start: Member | None = None  # a learner that the operator has to start
+    # What is awaited, if `text` quotes an error or an alert, whose figures change although the wait is the same.
+    gist: object = field(default=None, compare=False)
+
+    @property
+    def identity(self) -> object:
+        """A value that is equal for two rounds of the same wait."""
+        return self.text if self.gist is None else self.gist
 
 
 @dataclass(frozen=True, slots=True)

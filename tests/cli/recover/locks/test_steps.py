@@ -13,8 +13,8 @@ from agent.cli.recover.locks.steps import QUESTION_IN_DOUBT, keep_of
 from agent.cli.recover.plan.locks import Keep
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator
+from agent.model.arrivals import STOP_REASON
 from agent.model.bucket.generation import Cause, SourceSnapshot
-from agent.model.bucket.stored_hold import STOP_REASON
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from tests.kit.examples.cluster import A, a_snapshot, membership, snapshot_name, status, voter
