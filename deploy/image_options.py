@@ -10,7 +10,7 @@ from typing import Any
 
 from deploy import image_debian, image_variables
 from deploy.programs import URL_WITH_A_SECRET, Failed, without_secrets
-from deploy.user_files import Damaged, record_in, text_of
+from deploy.user_files import Damaged, not_ascii, record_in, text_of
 
 IMAGE_FILE = "image.auto.tfvars"
 OPTIONS_FILE = "image-options.json"
@@ -130,7 +130,8 @@ def image_in(folder: Path) -> str:
 
     # To take this for a folder without an image would give its cluster the defaults.
     if settings.strip():
-        raise Failed(f'Nothing was built. {file} has no line image_id = "ami-…". Correct it, and save it as UTF-8.')
+        lacks = f'{file} has no line image_id = "ami-…"{not_ascii(settings)}'
+        raise Failed(f"Nothing was built. {lacks}. Correct it, and save it as UTF-8.")
     return ""
 
 

@@ -1,6 +1,7 @@
 """Reads the files that users keep and may edit. An error names the file and the cause."""
 
 import json
+import unicodedata
 from dataclasses import MISSING, fields
 from pathlib import Path
 from typing import Any, get_origin
@@ -25,12 +26,19 @@ def text_of(file: Path) -> str:
         raise Failed(f"{file} cannot be read ({error.strerror}). Fix that, and repeat your command.") from None
 
 
+def not_ascii(text: str) -> str:
+    """Return a remark that names the text's first character beyond ASCII, or "". It may look right, or be invisible."""
+    odd = next((character for character in text if not character.isascii()), None)
+    return "" if odd is None else f" (it has the {unicodedata.name(odd, 'character').lower()}, U+{ord(odd):04X})"
+
+
 def record_in(file: Path, kind: type) -> dict[str, Any]:
     """Return the JSON object in a file, which has the fields of that dataclass. Raise Damaged if it does not."""
     try:
         record = json.loads(text_of(file), object_pairs_hook=_without_repeats)
     except json.JSONDecodeError as error:
-        raise Damaged(f"line {error.lineno}, column {error.colno}: {error.msg}") from None
+        character = error.doc[error.pos : error.pos + 1]
+        raise Damaged(f"line {error.lineno}, column {error.colno}: {error.msg}{not_ascii(character)}") from None
     if not isinstance(record, dict):
         raise Damaged("it is no JSON object")
 

@@ -9,8 +9,10 @@ field: a mistyped `prefixes` would otherwise take a client's rights away.
 import re
 import reprlib
 from dataclasses import dataclass
+from json import JSONDecodeError
 
 from agent.model.documents import Document
+from agent.model.lookalikes import lookalikes_at
 
 LIST = "declared-clients.json"
 
@@ -44,7 +46,11 @@ class Declaration:
 
 def declarations_in(text: str) -> tuple[Declaration, ...]:
     """Parse the list. Raise a ValueError that names the client and the field if any part is invalid."""
-    document = Document(text.removeprefix("\N{BYTE ORDER MARK}"))
+    try:
+        document = Document(text.removeprefix("\N{BYTE ORDER MARK}"))
+    except JSONDecodeError as error:
+        raise ValueError("; ".join(filter(None, (str(error), lookalikes_at(error.doc, error.pos))))) from error
+
     clients = document.within("clients")
     _refuse_unknown_fields(document, ("clients",))
 

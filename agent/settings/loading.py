@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 lazy import difflib  # valid settings need no suggestion
 
+from agent.model.lookalikes import lookalikes
 from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
 from agent.settings import doubts, pasted, published
 from agent.settings import toml as settings_toml
@@ -241,7 +242,8 @@ class Loader:
             return
         except ValueError as error:  # TOMLDecodeError, OverLimit, a path with a NUL, a number with too many digits
             # A syntax error names its line and column. It quotes no value, which might be a secret.
-            self._unreadable(source, _printable(f"{error}"), "valid TOML")
+            expected = "; ".join(filter(None, ("valid TOML", settings_toml.remedy(error))))
+            self._unreadable(source, _printable(f"{error}"), expected)
             return
 
         for section, content in tables.items():
@@ -327,7 +329,7 @@ class Loader:
             self.failed_keys.add(declared.key)
         except InvalidValue as error:
             # Text that was pasted from a web page may have typographic quotes or spaces, which look right.
-            retype = pasted.lookalikes(raw) if isinstance(raw, str) else ""
+            retype = lookalikes(raw) if isinstance(raw, str) else ""
             expected = "; ".join(filter(None, (str(error), retype)))
             # etcdctl takes a user as NAME:PASSWORD, and operators type that from habit.
             has_password = declared.key == "auth.user" and ":" in str(raw)

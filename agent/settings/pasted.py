@@ -1,11 +1,10 @@
-"""Explains text that was pasted into the settings from etcd's own configuration, or from a web page.
+"""Explains text that was pasted into the settings from etcd's own configuration.
 
 Such text often has flags that the agent sets itself, or that conflict with those. `OWN_FLAGS` lists them. That list is
 not only advice: it is what makes `etcd.extra` refuse a flag.
 """
 
 import re
-import unicodedata
 
 from agent.settings import spellings
 
@@ -73,9 +72,6 @@ which group 0 is the flag. Of the two groups in a pattern for TLS files only one
 example, `peer-key-file` gets "use tls.peer_key".
 """
 
-_LOOKALIKE = re.compile("[\u00a0\u00ad\u2000-\u201f\u2028-\u202f\u2060\u2212\u3000\ufeff]")
-"""Typographic spaces, dashes and quotes, and invisible characters."""
-
 
 def own_flag(flag: str) -> str:
     """Return why `etcd.extra` refuses this flag and what to do instead, or "" if it does not."""
@@ -93,12 +89,3 @@ def misplaced_flag(key: str) -> str:
         return ""
     # Unless that flag is refused, only a name of several words is taken for a possible flag of etcd.
     return own_flag(flag) or (f"if it is a flag of etcd, write {flag} below [etcd.extra]" if "-" in flag else "")
-
-
-def lookalikes(text: str) -> str:
-    """Return a request to replace the typographic spaces, quotes and dashes in the text, or "" if it has none."""
-    names = [
-        f"{unicodedata.name(character).lower()} (U+{ord(character):04X})"
-        for character in sorted({*_LOOKALIKE.findall(text)})
-    ]
-    return f"retype the {' and the '.join(names)} in plain ASCII" if names else ""

@@ -11,6 +11,7 @@ from typing import Any
 
 from agent.model.documents import within_nesting_limit
 from agent.model.limits import NESTING, SETTINGS_FILE, SETTINGS_KEYS
+from agent.model.lookalikes import line_at, lookalikes_at
 from agent.system import bounded_reads
 
 # One part of a dotted key, with its dot: a bare word, or a text in double or single quotes.
@@ -20,6 +21,9 @@ DEEP_KEY = re.compile(rf"(?:^|[\[{{,])(?:{KEY_PART}){{{NESTING.most}}}", re.MULT
 
 It is checked before parsing, because tomllib's cost is quadratic in the number of a key's parts.
 """
+
+BARE_VALUE = re.compile(r"""[ \t]*[\w.-]+[ \t]*=[ \t]*(?P<value>[^\s"'\[{#].*)""")
+"""Matches a line whose value is in neither quotes nor brackets."""
 
 
 def read(path: Path) -> dict[str, Any]:
@@ -39,3 +43,19 @@ def parse(text: str) -> dict[str, Any]:
     if DEEP_KEY.search(text):
         raise NESTING.exceeded()
     return within_nesting_limit(lambda: tomllib.loads(text))
+
+
+def remedy(error: ValueError) -> str:
+    """Return what to change in the line of a syntax error, or "" if that is unknown. It quotes no value."""
+    if not isinstance(error, tomllib.TOMLDecodeError):
+        return ""
+    if retype := lookalikes_at(error.doc, error.pos):
+        return retype
+
+    # The line's mistake may be another, such as a repeated key, so its value is tried alone.
+    bare = BARE_VALUE.match(line_at(error.doc, error.pos))
+    try:
+        parse(f"value = {bare['value']}" if bare else "")
+    except ValueError:
+        return "put the value in quotes, unless it is a number, true or false"
+    return ""

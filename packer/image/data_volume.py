@@ -24,6 +24,7 @@ import subprocess
 import sys
 import time
 import tomllib
+import unicodedata
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -98,9 +99,22 @@ def asked_for(config: Path) -> str | None:
         raise GivenUp(f"{config} cannot be read: {error}") from error
     for line in map(str.strip, ASSIGNMENT.sub("", text).splitlines()):
         if line and not line.startswith("#"):
+            # To ignore a line that looks right would put etcd's data on the root disk.
+            if "DEVICE" in line:
+                _refuse_lookalikes(config, line.partition("#")[0])
             print(f"Warning: {config}: {line!r} is ignored: only DEVICE=NAME is read", file=sys.stderr)
     values = ["", *ASSIGNMENT.findall(text)]
-    return _name_in(values[-1]) or None
+    name = _name_in(values[-1])
+    _refuse_lookalikes(config, name)
+    return name or None
+
+
+def _refuse_lookalikes(config: Path, text: str) -> None:
+    """Raise GivenUp if the text has an invisible character, or a typographic space, dash or quote."""
+    for character in text:
+        if not character.isascii() and unicodedata.category(character) in ("Cf", "Zs", "Pd", "Pi", "Pf"):
+            named = f"{unicodedata.name(character).lower()} (U+{ord(character):04X})"
+            raise GivenUp(f"{config}: DEVICE has the {named}: retype that line in plain ASCII")
 
 
 def _name_in(value: str) -> str:

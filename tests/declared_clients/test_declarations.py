@@ -38,6 +38,8 @@ def test_the_longest_user_fits_a_common_name() -> None:
     ("text", "said"),
     [
         ("", "line 1 column 1"),
+        ("{\u201cclients\u201d: {}}", "column 2 .* retype the left double quotation mark"),
+        ('{"clients":\u00a0{}}', "retype the no-break space"),
         ("{}", "field 'clients': expected dict, got nothing"),
         ('{"clients": {}, "app": {}}', "unknown field 'app'"),
         ('{"clients": {"a": {"id": "1"}, "a": {"id": "2"}}}', "'a' appears twice"),

@@ -164,6 +164,7 @@ def test_a_key_that_is_given_for_an_unencrypted_build_is_refused(tmp_path: Path)
     [
         ("", "line 1, column 1"),
         ("{\n<<<<<<< HEAD", "line 2, column 1"),
+        ('{"private":\u00a0true}', "column 12: .* the no-break space, U.00A0"),
         ("[]", "no JSON object"),
         ('{"colour": 1}', '"colour" is none of subnet, '),
         ('{"private": "no"}', '"private" must be true or false'),
@@ -205,6 +206,12 @@ def test_another_encoding_is_refused_with_its_file(name: str, encoding: str, lin
 def test_a_comment_is_not_taken_for_the_image(text: str, image: str, tmp_path: Path) -> None:
     (tmp_path / IMAGE_FILE).write_text(text)
     assert image_in(tmp_path) == image
+
+
+def test_a_typographic_quote_around_the_id_is_named(tmp_path: Path) -> None:
+    (tmp_path / IMAGE_FILE).write_text("image_id = \u201cami-1\u201d\n")
+    with pytest.raises(Failed, match="it has the left double quotation mark"):
+        image_in(tmp_path)
 
 
 @pytest.mark.parametrize("content", [b"image_id = ami-1\n", 'image_id = "ami-1"\n'.encode("utf-16-le")])
