@@ -7,7 +7,7 @@ An older CA is right where the data is older too, as after a `destroy` that kept
 second site that waits for its cluster. Neither gets a problem.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import batched
 
@@ -30,7 +30,7 @@ ROTATE = run(
     only_if="the earlier cluster's certificates must not work here",
     as_operator=True,
 )
-RENAME = repair(f"give this cluster another name, {AS_ADMINISTRATOR}", only_if="the earlier cluster is still needed")
+RENAME = repair(f"give this cluster another name, {AS_ADMINISTRATOR}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class StoredAuthority:
     """The oldest CA that the cluster would trust."""
 
     created_at: datetime
-    parameters: tuple[str, ...] = ()  # the names of all its parameters; empty: not read, or of another cluster
+    parameters: tuple[str, ...] = ()  # the names of all its parameters; empty: it may be another cluster's
 
 
 def shut_out(state: AwsState) -> set[str]:
@@ -60,7 +60,9 @@ def of_older_authority(state: AwsState, authority: StoredAuthority, cluster: Tag
 
     problem = Kind.OLDER_AUTHORITY.problem("the bucket is new, and its instances cannot use an older CA", when)
     may_delete = not cluster.namesake and _no_instance_needs_it(since, state)
-    return problem.advising(*(_deletion(authority) if may_delete else ()), RENAME)
+    if may_delete and authority.parameters:
+        return problem.advising(*_deletion(authority), replace(RENAME, only_if="the earlier cluster is still needed"))
+    return problem.advising(RENAME)
 
 
 def _has_only_begun_after(since: datetime, state: AwsState) -> bool:

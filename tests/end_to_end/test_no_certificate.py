@@ -87,8 +87,9 @@ def test_a_first_boot_explains_itself_without_a_route_and_an_old_authority_can_b
         assert "cannot use an older CA" in " ".join(screen.split())
         assert re.search("has no usable certificate: timed out: .*ssm", machine.run("history", *named).stdout)
 
-        [command] = re.findall("`(aws ssm delete-parameters .*?)`", " ".join(screen.split()))
-        lab.aws("ssm").delete_parameters(Names=command.partition("--names ")[2].split())
+        assert "delete-parameters" not in screen, "whose CA it is cannot be read"
+
+        lab.aws("ssm").delete_parameter(Name="/etcd-asg-agent/again/000001/authority")
         says(lambda: with_route.run("status", *named), "Healthy: ")
 
 

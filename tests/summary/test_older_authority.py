@@ -58,6 +58,7 @@ def test_every_parameter_is_deleted_within_the_limit_of_one_call() -> None:
         {"reports": ex.fresh(ex.data_report(A, B))},
         {"reports": ex.fresh(ex.empty_report(A), ex.empty_report(B))},  # B may have a certificate of that CA
         {"reports": DENIED},
+        {"authority": replace(OLD, parameters=())},
     ],
 )
 def test_no_deletion_is_advised_while_an_instance_may_need_the_ca(changes) -> None:

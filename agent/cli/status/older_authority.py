@@ -30,7 +30,7 @@ def with_older_authority(wiring: Wiring, sight: Sight) -> Sight:
 
     state = sight.aws or read_aws(wiring, sight.agents.fleet)
     if authority is None and shut_out(state):
-        authority = known_or(try_read(lambda: _stored(wiring)), None)
+        authority = known_or(try_read(lambda: stored_authority(wiring.authorities)), None)
     problem = None if authority is None else of_older_authority(state, authority, named.tagged)
     return sight if problem is None else sight.showing(with_problem(summary, problem))
 
@@ -42,23 +42,25 @@ def _published(pem: str) -> StoredAuthority | None:
         return None
 
 
-def _stored(wiring: Wiring) -> StoredAuthority | None:
-    written_at = wiring.authorities.written_at()
+def stored_authority(store: AuthorityStore) -> StoredAuthority | None:
+    """Return the CA in Parameter Store, or None if there is none."""
+    written_at = store.written_at()
     if not written_at:
         return None
 
-    # The other cluster's instances and backups are out of this command's sight, so its CA is never to be deleted.
-    deletable = () if _is_foreign(wiring.authorities) else tuple(sorted(written_at))
+    # Another cluster's instances and backups are out of this command's sight, so a CA that may be its is never deleted.
+    deletable = tuple(sorted(written_at)) if _is_known_to_be_ours(store) else ()
     return StoredAuthority(min(written_at.values()), deletable)
 
 
-def _is_foreign(store: AuthorityStore) -> bool:
-    """Return whether the CA names another cluster. That cannot be read if its KMS key is gone or closed."""
+def _is_known_to_be_ours(store: AuthorityStore) -> bool:
+    """Return whether the CA names this cluster.
+
+    That is unknown if the CA is invalid, or its KMS key cannot be used. A cluster that serves may have such a CA: its
+    key may be closed to these credentials only.
+    """
     authorities = store.authorities()
     try:
-        store.keys(authorities.trusted if authorities else ())
-    except ForeignAuthority:
-        return True
-    except KeyRefused, InvalidAuthority:
+        return authorities is not None and bool(store.keys(authorities.trusted))
+    except ForeignAuthority, KeyRefused, InvalidAuthority:
         return False
-    return False

@@ -175,4 +175,10 @@ MUTANTS = (
         "test_on_the_way_to_ca_a_nameless_certificate_waits_for_every_member",
         replaces("refuse_nameless", "UNKNOWN_AUTHORITY in member.shows", "False"),
     ),
+    Mutant(
+        "an-unread-ca-counts-as-this-clusters",
+        "Status advises to delete the CA of another cluster, whose KMS key is only closed to the operator.",
+        "tests/cli/status/test_older_authority.py",
+        replaces("_is_known_to_be_ours", "return False", "return True"),
+    ),
 )
