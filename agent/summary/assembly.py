@@ -71,7 +71,7 @@ def summarise(evidence: Evidence, before: Summary | None) -> Summary:
     rows = tuple(
         _row(evidence, target, leader, before) for target in targets(evidence.roster, evidence.facts, evidence.instance)
     )
-    rows = tuple(replace(row, booting_until=booting_until(row, evidence, before)) for row in rows)
+    rows = tuple(replace(row, booting_until=booting_until(row, rows, evidence, before)) for row in rows)
     kept_volumes = volumes(evidence, rows, serves=has_leader)
     rows = tuple(with_volume(row, kept_volumes) for row in rows)
     voters = [row for row in rows if row.votes]

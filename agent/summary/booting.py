@@ -21,12 +21,13 @@ from agent.summary.evidence import RECENT, Evidence
 from agent.summary.revivals import attempt_on, under_way
 from agent.summary.values import AgentState, EtcdState, Row, Summary
 from agent.summary.views import Machine
+from agent.summary.volumes import AT_WORK
 from agent.summary.wording import listed
 
 SYSTEMD = "systemd"
 
 
-def booting_until(row: Row, evidence: Evidence, before: Summary | None) -> datetime | None:
+def booting_until(row: Row, rows: Sequence[Row], evidence: Evidence, before: Summary | None) -> datetime | None:
     """Return until when the row's instance may take to boot, or None if it is not known to be booting."""
     machine = evidence.machine(row.instance)
     is_silent = row.agent in (AgentState.DOWN, AgentState.UNKNOWN) and (not row.member or row.etcd is EtcdState.SILENT)
@@ -41,11 +42,11 @@ def booting_until(row: Row, evidence: Evidence, before: Summary | None) -> datet
     if not machine.expected:
         return None
 
-    limits = (_after_start(machine, row, evidence), _after_reboot(row, evidence.now, before))
+    limits = (_after_start(machine, row, rows, evidence), _after_reboot(row, evidence.now, before))
     return next((limit for limit in limits if limit is not None and limit > evidence.now), None)
 
 
-def _after_start(machine: Machine, row: Row, evidence: Evidence) -> datetime | None:
+def _after_start(machine: Machine, row: Row, rows: Sequence[Row], evidence: Evidence) -> datetime | None:
     """Return the limit of the boot that EC2 has begun last, or None if that boot is known to have ended."""
     if machine.launched_at is None:
         return None
@@ -70,11 +71,14 @@ def _after_start(machine: Machine, row: Row, evidence: Evidence) -> datetime | N
     if has_answered or has_written or has_joined:
         return None
 
-    # A new instance waits for a kept volume in its zone that a stopped instance has until its hook times out.
-    holders = (evidence.machine(entry.instance) for entry in entries if entry.zone == machine.zone)
-    is_held_up = any(holder and holder.terminating and holder.state == InstanceState.STOPPED for holder in holders)
-    wait = evidence.policy.volume_wait if is_held_up and row.member is None else timedelta(0)
-    return machine.launched_at + wait + BOOTS_WITHIN
+    # With kept volumes, an agent starts only once its instance has a volume. So a new instance waits `volume_wait` for
+    # one in its zone that a terminating instance still has. If no agent completes that hook, it waits for the timeout.
+    last_users = (evidence.machine(entry.instance) for entry in entries if entry.zone == machine.zone)
+    terminating = (user for user in last_users if user and user.terminating and row.member is None)
+    holders = {user.instance for user in terminating if user.state not in SHUTTING_DOWN_OR_TERMINATED}
+    limit = machine.launched_at + BOOTS_WITHIN + (evidence.policy.volume_wait if holders else timedelta(0))
+    awaits_hook_timeout = bool(holders - {other.instance for other in rows if other.agent in AT_WORK})
+    return max(limit, evidence.now + BOOTS_WITHIN) if awaits_hook_timeout else limit
 
 
 def _after_reboot(row: Row, now: datetime, before: Summary | None) -> datetime | None:

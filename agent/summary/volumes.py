@@ -13,12 +13,12 @@ In this module, `serves` means that the cluster has a leader.
 from collections.abc import Sequence
 from dataclasses import replace
 
-from agent.model.aws.fleet import BOOTS_WITHIN, SHUTTING_DOWN_OR_TERMINATED
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
 from agent.summary.evidence import Evidence
 from agent.summary.values import AgentState, EtcdState, Role, Row, Summary, Volume, Volumes, VolumeState
-from agent.summary.views import Machine, UsedVolume
+from agent.summary.views import UsedVolume
 
-_AT_WORK = (AgentState.RUNNING, AgentState.OLDER)
+AT_WORK = (AgentState.RUNNING, AgentState.OLDER)
 """The states of an agent that can complete its terminating hook, and so let its volume move."""
 
 
@@ -39,38 +39,13 @@ def with_volume(row: Row, kept: Volumes | None) -> Row:
     return row if volume is None else replace(row, volume=volume.volume, moving=volume.state is VolumeState.MOVING)
 
 
-def is_booting(machine: Machine, row: Row, summary: Summary, evidence: Evidence) -> bool:
-    """Return whether an instance may still be booting, so that its missing agent is no problem yet.
-
-    `machine` and `row` describe the same instance. The function also serves clusters without kept volumes.
-    """
-    if row.member is not None:
-        return row.booting_until is not None
-
-    # An agent enters its volume in the ledger. So an instance that the ledger names has finished its boot.
-    ledger = evidence.facts.volumes
-    if ledger is not None and any(used.instance == machine.instance for used in ledger.used):
-        return False
-
-    # With kept volumes, an agent starts only once its instance has a volume. So a boot may take longer than
-    # `BOOTS_WITHIN` while a volume in the instance's zone is still on a terminating instance. The boot waits
-    # `volume_wait` for that volume, and longer if no agent completes the hook.
-    volumes = summary.volumes.listed if summary.volumes else ()
-    in_its_zone = [volume for volume in volumes if volume.zone == machine.zone]
-    awaits_timeout = any(awaits_hook_timeout(volume, summary) for volume in in_its_zone)
-    awaits_volume = any(_terminating_holder(volume, summary) for volume in in_its_zone)
-    limit = BOOTS_WITHIN + evidence.policy.volume_wait if awaits_volume else BOOTS_WITHIN
-    is_new = machine.launched_at is not None and evidence.now - machine.launched_at < limit
-    return (is_new or awaits_timeout) and machine.expected
-
-
 def awaits_hook_timeout(volume: Volume, summary: Summary) -> bool:
     """Return whether the volume is on a terminating instance whose agent cannot complete the terminating hook.
 
     The volume then stays on that instance until the hook times out.
     """
     holder = _terminating_holder(volume, summary)
-    return holder is not None and holder.agent not in _AT_WORK
+    return holder is not None and holder.agent not in AT_WORK
 
 
 def _terminating_holder(volume: Volume, summary: Summary) -> Row | None:
@@ -85,7 +60,7 @@ def _gives_up_its_volume(row: Row, evidence: Evidence, *, serves: bool) -> bool:
     # If no agent completes the hook, the group may retain the instance instead of terminating it. The volume then stays
     # there. Without a quorum, such a volume must not count as moving, because the advice must be to bring that instance
     # back with its member. With a quorum, it still counts as moving.
-    may_stay = row.agent not in _AT_WORK and evidence.may_be_retained(row.instance)
+    may_stay = row.agent not in AT_WORK and evidence.may_be_retained(row.instance)
     return row.terminating and (serves or not may_stay)
 
 

@@ -25,7 +25,7 @@ from agent.summary.problems.ending_disks import longest_hook
 from agent.summary.problems.handover import stays_out
 from agent.summary.values import AgentState, Problem, Row, Summary, Volume
 from agent.summary.views import AgentView
-from agent.summary.volumes import awaits_hook_timeout, is_booting
+from agent.summary.volumes import awaits_hook_timeout
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,20 +132,13 @@ def _relying_on(workers: list[Worker], wait: Step, summary: Summary, evidence: E
     able -= {row.instance for row in summary.members if row.unmanaged or row.is_gone}
 
     # An able agent that is down or stuck does nothing until an operator revives it.
-    revivals = {
-        row.instance: step
-        for row in summary.members
-        if row.instance in able and (step := _revival(row, summary, evidence))
-    }
+    revivals = {row.instance: step for row in summary.members if row.instance in able and (step := _revival(row))}
     at_work = able - revivals.keys()
     return (wait,) if at_work else tuple(revivals.values())[:1]  # one agent is enough
 
 
-def _revival(row: Row, summary: Summary, evidence: Evidence) -> Step | None:
+def _revival(row: Row) -> Step | None:
     """Return the step without which this agent does nothing, if one is known."""
     if row.agent is AgentState.STUCK:
         return steps.restart_agent(row.instance)
-    boots = any(
-        is_booting(machine, row, summary, evidence) for machine in evidence.machines if machine.instance == row.instance
-    )
-    return steps.start_agent(row.instance) if row.agent is AgentState.DOWN and not boots else None
+    return steps.start_agent(row.instance) if row.agent is AgentState.DOWN and row.booting_until is None else None
