@@ -348,11 +348,19 @@ def test_status_loads_no_rules_and_no_clients() -> None:
     }
 
 
-@pytest.mark.parametrize("words", [[""], ["i-0123456789abcdef0"], ["vol-1\n"], ["vol-012345678", "--wait", "nan"]])
-def test_new_volume_refuses_an_invalid_id_or_time(words: list[str], typed: Typed) -> None:
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        ([""], "'' is not a volume ID"),
+        (["i-0123456789abcdef0"], "'i-0123456789abcdef0' is not a volume ID"),
+        (["vol-1\n"], r"'vol-1\n' is not a volume ID"),
+        (["vol-012345678", "--wait", "nan"], "--wait: expected a duration"),
+    ],
+)
+def test_new_volume_refuses_an_invalid_id_or_time(words: list[str], said: str, typed: Typed) -> None:
     done = typed("new-volume", *words)
     assert (done.code, done.out) == (2, "")
-    assert f"{words[-1]!r} is not a " in done.err
+    assert said in done.err
 
 
 @pytest.mark.parametrize("words", [[], ["demo"], ["--help"], ["up", "--instances", "5"]], ids=" ".join)
