@@ -1,7 +1,7 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
     python -m tools.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [listing] [idle]
-                          [give-back] [rewinding] [losing] [latency] [restore-test] [outages]
+                          [give-back] [past] [losing] [latency] [restore-test] [outages]
     BENCH_ROUNDS=10 BENCH_IDLE_S=300 BENCH_SIZES_MB=100,1000  how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000 BENCH_MOVING_ROUNDS=5            `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
@@ -9,7 +9,7 @@
     BENCH_RECOVERY_KINDS=two,all                              `recovering`: what is lost; there is also `replay`
     BENCH_SHIPPING_S=20                                       `archive`: how long each load lasts
     BENCH_LOG_CHUNKS=300 BENCH_LOG_MB=100 BENCH_LOG_ROUNDS=1  `archive`: the log, the database below it, and rounds
-    BENCH_REWINDING_MB=100,1000 BENCH_REWINDING_ROUNDS=5      `rewinding` (`--at`): the sizes, and the rounds at each
+    BENCH_PAST_HOURS=122,1220 BENCH_PAST_MB=500               `past`: the log archives' lengths, and the large snapshot
     BENCH_KEYS=1000000 BENCH_KEYS_ROUNDS=5                    `keys`: how many (1 kB each), and rounds
     BENCH_KEYS_COMMANDS=space,growth,prefix,export,diff       `keys`: what runs; `growth` is `space` with two snapshots
     BENCH_LATENCY_KEYS=1000000 BENCH_LATENCY_ROUNDS=3         `latency`: how many keys (200 B each), and rounds
@@ -40,11 +40,11 @@ from tools.bench import (
     losing,
     moving,
     outages,
+    past,
     recovering,
     replacing,
     replaying,
     restore_testing,
-    rewinding,
     shipping,
     snapshotting,
 )
@@ -67,7 +67,7 @@ def main() -> int:
     log_chunks, log_mb = int(os.environ.get("BENCH_LOG_CHUNKS", "300")), int(os.environ.get("BENCH_LOG_MB", "100"))
     key_count, key_rounds = int(os.environ.get("BENCH_KEYS", "1000000")), int(os.environ.get("BENCH_KEYS_ROUNDS", "5"))
     key_commands = os.environ.get("BENCH_KEYS_COMMANDS", ",".join(keys.COMMANDS)).split(",")
-    rewinding_mb = [int(size) for size in os.environ.get("BENCH_REWINDING_MB", "100,1000").split(",")]
+    past_hours = [int(hours) for hours in os.environ.get("BENCH_PAST_HOURS", "122,1220").split(",")]
     benches: dict[str, Callable[[], Table | tuple[Table, ...]]] = {
         "forming": lambda: forming.measure(etcd, 4 * rounds, Path(peer) if peer else None),
         "replacing": lambda: replacing.measure(etcd, rounds, sizes_mb),
@@ -79,7 +79,7 @@ def main() -> int:
             replaying.measure(etcd, log_rounds, log_chunks, log_mb),
         ),
         "losing": lambda: losing.measure(etcd, rounds),
-        "rewinding": lambda: rewinding.measure(etcd, int(os.environ.get("BENCH_REWINDING_ROUNDS", "5")), rewinding_mb),
+        "past": lambda: past.measure(etcd, past_hours, int(os.environ.get("BENCH_PAST_MB", "500"))),
         "keys": lambda: keys.measure(etcd, key_rounds, key_count, key_commands),
         "give-back": lambda: giving_back.measure(etcd, 5, int(os.environ.get("BENCH_GIVE_BACK_KEYS", "100000"))),
         "latency": lambda: latency.measure(

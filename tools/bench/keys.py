@@ -8,12 +8,9 @@ A command's totals must equal etcd's own, or the benchmark fails.
 import hashlib
 import json
 import os
-import subprocess
-import sys
 import tempfile
-import time
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import chain
@@ -27,11 +24,9 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.etcd.protobuf_fields import encode_bytes
 from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
-from tests.kit.checkout import ROOT
 from tests.kit.etcd.cluster import PATIENCE_S, Server, running
 from tests.kit.etcd.versions import EtcdVersion
-from tools.bench import bare, sink
-from tools.bench.processes import open_bytes, peak_mb, timed
+from tools.bench import bare, command, sink
 from tools.bench.report import Table, spread
 from tools.bench.resident import BUCKET, CLUSTER, FIRST, ME
 
@@ -44,11 +39,9 @@ LABELS = {
 }
 COMMANDS = tuple(LABELS)
 
-NOT_A_USERS = ("PYTHONUNBUFFERED", "PYTHONDONTWRITEBYTECODE")
 VALUE_BYTES, WRITES_PER_TXN, IN_FLIGHT = 1000, 200, 4
 KINDS = 4 * ("pods", "events") + 2 * ("configmaps", "secrets") + ("leases", "deployments", "services/specs", "jobs")
 PREFIX = "/registry/secrets/"
-SAMPLE_S = 0.05
 ETCD = {
     "ETCD_UNSAFE_NO_FSYNC": "true",
     "ETCD_QUOTA_BACKEND_BYTES": str(64 << 30),
@@ -174,30 +167,17 @@ def _snapshot(server: Server, versions: int, day: int) -> Stored:
 
 
 def _run(case: Case, folder: Path) -> Cost:
-    """Run the command and check its totals. Memory is sampled, because `ru_maxrss` would include this process's."""
-    command = [sys.executable, "-m", "agent.cli", *case.words, *(f"--set={each}" for each in SETTINGS)]
-    out, err, scratch = Path(os.devnull) if case.totals else folder / "out", folder / "err", folder / "scratch"
-    scratch.mkdir(exist_ok=True)
-    environment = {name: value for name, value in os.environ.items() if name not in NOT_A_USERS}
-    environment["TMPDIR"], memory_mb, disk_bytes = str(scratch), 0.0, 0
-    with (
-        out.open("w") as stdout,
-        err.open("w") as stderr,
-        timed() as taken,
-        subprocess.Popen(command, cwd=ROOT, env=environment, stdout=stdout, stderr=stderr) as process,
-    ):
-        while process.poll() is None:
-            with suppress(OSError, IndexError):  # it has just closed a file, or ended
-                memory_mb = max(memory_mb, peak_mb(process.pid))
-                disk_bytes = max(disk_bytes, open_bytes(process.pid, scratch))
-            time.sleep(SAMPLE_S)
-    assert process.returncode == 0, f"{command}: {err.read_text()}"
+    """Run the command, and check its totals."""
+    ran = command.run(
+        (*case.words, *(f"--set={each}" for each in SETTINGS)), os.environ, folder, keeps_output=not case.totals
+    )
+    assert ran.code == 0, f"{case.words}: {ran.err}"
     if case.totals:
-        assert f" {case.totals}" in f" {err.read_text()}", f"expected {case.totals}: {err.read_text()}"
+        assert f" {case.totals}" in f" {ran.err}", f"expected {case.totals}: {ran.err}"
     else:
-        _check_space(json.loads(out.read_text()), *case.reads)
-    sorting_bytes = max(0, disk_bytes - sum(each.size_bytes for each in case.reads))
-    return Cost(taken[0], taken[1], memory_mb, sorting_bytes, os.getloadavg()[0])
+        _check_space(json.loads(ran.out), *case.reads)
+    sorting_bytes = max(0, ran.disk_bytes - sum(each.size_bytes for each in case.reads))
+    return Cost(ran.seconds, ran.cpu_seconds, ran.peak_mb, sorting_bytes, os.getloadavg()[0])
 
 
 def _check_space(report: dict[str, Any], now: Stored, earlier: Stored | None = None) -> None:

@@ -10,9 +10,11 @@ and `If-Match`; it knows no authentication, and no errors of S3's but the few be
 import base64
 import contextlib
 import hashlib
+import http.client
 import itertools
 import os
 import re
+import secrets
 import subprocess
 import sys
 import threading
@@ -63,6 +65,10 @@ class Stored:
         joined = b"".join(each.crc.to_bytes(4, "big") for each in self.pieces)
         return f"{_base64(zlib.crc32(joined))}-{len(self.pieces)}"
 
+    def as_listed(self, key: str) -> str:
+        facts = f"<Size>{self.size}</Size><ETag>{escape(self.etag)}</ETag><LastModified>{self.listed}</LastModified>"
+        return f"<Key>{escape(key)}</Key>{facts}"
+
     def between(self, begin: int, end: int) -> Iterator[memoryview]:
         """The bytes from `begin` up to and without `end`."""
         at = 0
@@ -89,7 +95,7 @@ class Store:
     discard: bool
     objects: dict[str, Stored] = field(default_factory=dict)
     uploads: dict[str, Upload] = field(default_factory=dict)
-    numbers: Iterator[int] = field(default_factory=itertools.count)
+    request_ids: Iterator[int] = field(default_factory=itertools.count)
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def keep(self, key: str, stored: Stored, only_new: bool) -> bool:
@@ -119,7 +125,7 @@ class Handler(BaseHTTPRequestHandler):
     def send_response(self, code: int, message: str | None = None) -> None:
         """Add S3's request ID. Without it the agent does not trust a manifest, and so never recovers."""
         super().send_response(code, message)
-        self.send_header("x-amz-request-id", str(next(self.store.numbers)))
+        self.send_header("x-amz-request-id", str(next(self.store.request_ids)))
 
     def handle_expect_100(self) -> bool:
         """Clients wait for it, so it must not wait in our buffer."""
@@ -146,7 +152,7 @@ class Handler(BaseHTTPRequestHandler):
             return self._delete_objects()
         self._piece()
         if "uploads" in self.query:
-            upload_id = f"u{next(self.store.numbers)}"
+            upload_id = secrets.token_hex(8)
             self.store.uploads[upload_id] = Upload(self.key)
             return self._xml(
                 f"<InitiateMultipartUploadResult><UploadId>{upload_id}</UploadId></InitiateMultipartUploadResult>"
@@ -199,7 +205,7 @@ class Handler(BaseHTTPRequestHandler):
             return self._list()
         if "uploads" in self.query:
             return self._list_uploads()
-        stored = self.store.objects.get(self.key)
+        stored = self._find()
         if stored is None:
             return self._error(404, "NoSuchKey")
         if self.headers.get("If-Match") not in (None, stored.etag):
@@ -230,29 +236,39 @@ class Handler(BaseHTTPRequestHandler):
             self.send_header(name, value)
         self.end_headers()
 
-    def _list(self) -> None:
-        prefix, bucket = self.query.get("prefix", ""), f"{self.key.rstrip('/')}/"
-        after = self.query.get("continuation-token") or self.query.get("start-after", "")
-        found: dict[str, str] = {}  # the XML of each key or folder
-        for path, stored in sorted(self.store.objects.copy().items()):
-            key = path.removeprefix(bucket)
-            if not path.startswith(bucket + prefix):
-                continue
+    def _find(self) -> Stored | None:
+        return self.store.objects.get(self.key)
+
+    def _objects(self, prefix: str, after: str) -> Iterator[tuple[str, Stored]]:
+        """The bucket's objects with this prefix whose keys sort behind `after`, in order."""
+        bucket = f"{self.key.rstrip('/')}/"
+        objects = self.store.objects.copy()
+        paths = sorted(path for path in objects if path.startswith(bucket + prefix) and path > bucket + after)
+        return ((path.removeprefix(bucket), objects[path]) for path in paths)
+
+    def _entries(self, prefix: str, after: str) -> Iterator[tuple[str, str]]:
+        """Each key or folder of a listing, with its XML."""
+        objects = self._objects(prefix, after)
+        while (found := next(objects, None)) is not None:
+            key, stored = found
             if "delimiter" in self.query and "/" in key.removeprefix(prefix):
                 folder = key[: key.index("/", len(prefix)) + 1]
-                found[folder] = f"<CommonPrefixes><Prefix>{escape(folder)}</Prefix></CommonPrefixes>"
+                if folder > after:
+                    yield folder, f"<CommonPrefixes><Prefix>{escape(folder)}</Prefix></CommonPrefixes>"
+                objects = self._objects(prefix, folder + chr(sys.maxunicode))  # a folder may have millions of keys
             else:
-                found[key] = (
-                    f"<Contents><Key>{escape(key)}</Key><Size>{stored.size}</Size><ETag>{escape(stored.etag)}</ETag>"
-                    f"<LastModified>{stored.listed}</LastModified></Contents>"
-                )
-        left = [name for name in found if name > after]
-        page = left[: int(self.query.get("max-keys", 1000))]
+                yield key, f"<Contents>{stored.as_listed(key)}</Contents>"
+
+    def _list(self) -> None:
+        prefix = self.query.get("prefix", "")
+        entries = self._entries(prefix, self.query.get("continuation-token") or self.query.get("start-after", ""))
+        page = dict(itertools.islice(entries, int(self.query.get("max-keys", 1000))))
+        is_truncated = next(entries, None) is not None
         said = f"<Prefix>{escape(prefix)}</Prefix><KeyCount>{len(page)}</KeyCount>"
-        said += f"<IsTruncated>{str(page != left).lower()}</IsTruncated>"
-        if page != left:
-            said += f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>"
-        self._xml(f"<ListBucketResult>{said}{''.join(found[name] for name in page)}</ListBucketResult>")
+        said += f"<IsTruncated>{str(is_truncated).lower()}</IsTruncated>"
+        if is_truncated:
+            said += f"<NextContinuationToken>{escape(max(page))}</NextContinuationToken>"
+        self._xml(f"<ListBucketResult>{said}{''.join(page.values())}</ListBucketResult>")
 
     def _list_uploads(self) -> None:
         prefix, bucket = self.query.get("prefix", ""), self.key.rstrip("/")
@@ -290,10 +306,15 @@ def _base64(crc: int) -> str:
     return base64.b64encode(crc.to_bytes(4, "big")).decode()
 
 
-@contextlib.contextmanager
-def running(discard: bool = False) -> Iterator[tuple[str, int]]:
+def running(discard: bool = False) -> contextlib.AbstractContextManager[tuple[str, int]]:
     """The URL of one in a process of its own, and its PID; gone at the end."""
-    command = [sys.executable, "-m", "tools.bench.sink", *(["--discard"] if discard else [])]
+    return process_of(__name__, *(["--discard"] if discard else []))
+
+
+@contextlib.contextmanager
+def process_of(module: str, *arguments: str) -> Iterator[tuple[str, int]]:
+    """The same for any module that calls `serve`."""
+    command = [sys.executable, "-m", module, *arguments]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=ROOT) as process:
         assert process.stdin is not None
         assert process.stdout is not None
@@ -302,6 +323,21 @@ def running(discard: bool = False) -> Iterator[tuple[str, int]]:
         finally:
             process.stdin.close()
             process.wait(30)
+
+
+@contextlib.contextmanager
+def counting(url: str) -> Iterator[list[int]]:
+    """The number of requests that it has answered in here, by its request IDs."""
+
+    def request_id() -> int:
+        with contextlib.closing(http.client.HTTPConnection(urlsplit(url).netloc, timeout=60)) as connection:
+            connection.request("HEAD", "/")
+            return int(connection.getresponse().headers["x-amz-request-id"])
+
+    requests: list[int] = []
+    before = request_id()
+    yield requests
+    requests.append(request_id() - before - 1)
 
 
 def environment(url: str) -> dict[str, str]:
@@ -316,14 +352,18 @@ def environment(url: str) -> dict[str, str]:
     return kept | {f"AWS_{name}": value for name, value in given.items()} | {"ETCDCTL_API": "3"}
 
 
-def main() -> None:
-    Handler.store = Store(discard="--discard" in sys.argv)
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    server.daemon_threads = True
+class Server(ThreadingHTTPServer):
+    request_queue_size = 128  # a client that reads ahead connects all at once, and a dropped connection waits a second
+
+
+def serve(handler: type[Handler]) -> None:
+    """Print the port, and answer until the standard input ends."""
+    server = Server(("127.0.0.1", 0), handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     print(server.server_address[1], flush=True)
     sys.stdin.read()
 
 
 if __name__ == "__main__":
-    main()
+    Handler.store = Store(discard="--discard" in sys.argv)
+    serve(Handler)
