@@ -32,7 +32,7 @@ from time import perf_counter
 from typing import IO
 
 from agent.archive.replay import Replayer, Watch, unwatched
-from agent.archive.search import archive_end, map_for_recovery, valid_manifests
+from agent.archive.search import archive_end, chunk_with, last_chunk, map_for_recovery, valid_manifests
 from agent.archive.stages import Replay
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_download import InvalidSnapshot
@@ -47,7 +47,7 @@ from agent.host.etcd_binary import installed_etcd
 from agent.host.etcd_restore import restore_tool
 from agent.host.pacing import Pace
 from agent.host.scratch_database import ScratchDatabase
-from agent.interfaces import Clock
+from agent.interfaces import ChunkStore, Clock
 from agent.model.bucket.catalogue import newest_first, undone_names
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.restore_results import with_earlier_failure
@@ -70,7 +70,11 @@ NAME = "drill"
 """The name of the working folder."""
 
 MOST_ENTRIES = 1_000_000
-"""The most entries to replay on a snapshot that is not the newest. The archive may have days of writes after it."""
+MOST_CHUNKS = 7200
+"""The most to replay on a snapshot that is not the newest. The archive may have days of writes after it.
+
+So many chunks are two hours, if clients write in each second.
+"""
 
 
 class RestoreTests:
@@ -179,6 +183,8 @@ class _Test:
         self._copy = folder / "member.db"  # the copy of a member's database
         # `_copy_member` sets this to the member that it has copied, or to the reason why no member is compared.
         self._member: Reference | Unknown = OTHER_HISTORY
+
+        self._leaves_out_entries = False  # the replay ends at the limit for an old snapshot
 
         # The outcome so far.
         self.findings: list[str] = []  # phrases for the operator
@@ -421,6 +427,8 @@ class _Test:
             is_harmless = replay.lacks_a_chunk and self._may_lack_chunks(archive, replay.index)
             if not is_harmless:
                 raise _Ended(RestoreTestResult.FAILED, reach)
+        elif self._leaves_out_entries:
+            reach = f"{reach}; later writes were not replayed on this old snapshot: `snapshot drill` tests a later one"
         elif self._tools.is_copy:
             reach = f"{reach}, where the copy ends"
 
@@ -451,17 +459,21 @@ class _Test:
         # snapshot of its own, which a recovery would use. So there is nothing to replay here.
         # In a bucket copy, that later snapshot may not have arrived. So a copy is replayed if an earlier series
         # continues this snapshot. The replayer finds the same series from `last`.
-        if not last.series.continues(manifest):
-            return last if self._tools.is_copy and map_for_recovery(archive.chunks, last).end_from(manifest) else None
+        own_end = last if last.series.continues(manifest) else None
+        if own_end is None and self._tools.is_copy:
+            own_end = map_for_recovery(archive.chunks, last).end_from(manifest)
+        if own_end is None:
+            return None
 
         # Stop at the member's last entry. A later entry could compact away the revision that is to be compared.
-        index = last.end.index
+        index = own_end.end.index
         if isinstance(self._member, Reference):
             index = min(index, bolt.read(self._copy).consistent_index)
-        if not is_newest:
-            index = min(index, manifest.raft_index + MOST_ENTRIES)
+        if not is_newest and (limit := limit_for_old_snapshot(archive.chunks, manifest, own_end)) < index:
+            self._leaves_out_entries = True
+            index = limit
 
-        return replace(last, end=LogEnd(last.end.term, index))
+        return last if index == own_end.end.index else replace(own_end, end=LogEnd(own_end.end.term, index))
 
     def _may_lack_chunks(self, archive: ArchiveTasks, after_index: int) -> bool:
         """Return whether chunks after this entry may be missing without a fault.
@@ -493,6 +505,13 @@ def _judging(*, fails: str = "", skips: str = "") -> Iterator[None]:
         if skips:
             raise _Ended(RestoreTestResult.SKIPPED, f"{skips}{refused}") from refused
         raise
+
+
+def limit_for_old_snapshot(store: ChunkStore, base: Manifest, end: ChunkHeader) -> int:
+    """Return the index of the last entry to replay on it. `end` is the last chunk of the series that continues it."""
+    last_number = chunk_with(store, end, base.raft_index) + MOST_CHUNKS
+    last = last_chunk(store, end, lambda chunk: chunk.number <= last_number) or end
+    return min(last.end.index, base.raft_index + MOST_ENTRIES)
 
 
 def _member_of(manifest: Manifest) -> str:

@@ -1,11 +1,14 @@
 """The default retention reaches back five days, and costs the requests that the manual states."""
 
 from datetime import timedelta
+from types import SimpleNamespace
 
 import pytest
 
 from agent.archive.search import archive_end
-from agent.cli.give_back.stretches import stretches
+from agent.cli.give_back.candidates import Allowance, Scan
+from agent.cli.give_back.scope import Scope
+from agent.cli.give_back.stretches import Stretches
 from agent.cli.past.reach import periods
 from agent.model.bucket.log_archive import AtTime
 from agent.model.policy import Policy
@@ -26,21 +29,22 @@ def recovery(bucket: Bucket) -> None:
 
 
 def snapshot_list(bucket: Bucket) -> None:
+    bucket.as_for_a_command()
     assert list(periods(bucket, bucket.all_manifests()[::-1]))
 
 
 def recover_at(bucket: Bucket) -> None:
     """The worst point: just before the second-oldest hourly snapshot."""
+    bucket.as_for_a_command()
     number = bucket.oldest + HOUR - 1
     assert bucket.replayer().to_point(AtTime(time_of(number))).header.number == number
 
 
-def search_one_day(bucket: Bucket) -> None:
-    """Read the stretches as `give-back` does, back to a deletion of 22 hours ago."""
-    for stretch in reversed(list(stretches(bucket, bucket.all_manifests()))):
-        assert sum(1 for _ in stretch.entries(bucket))
-        if stretch.base.name.taken_at <= time_of(bucket.newest - 22 * HOUR):
-            return
+def search_in_vain(bucket: Bucket) -> None:
+    bucket.as_for_a_command()
+    stretches = Stretches(bucket, bucket, (each.name for each in bucket.snapshots), pytest.fail)
+    scan = Scan(SimpleNamespace(stretches=stretches, chunks=bucket), lambda _: False, Scope(), None)
+    assert len(list(scan.candidates(Allowance()))) == 0
 
 
 def requests(job, policy: Policy) -> int:
@@ -60,7 +64,7 @@ def test_a_recovery_needs_no_more_requests_than_with_one_day() -> None:
         (recovery, "a recovery"),
         (snapshot_list, "`snapshot list`"),
         (recover_at, "`recover --at`"),
-        (search_one_day, "`give-back --namespace`, for a deletion of 22 hours ago"),
+        (search_in_vain, "`give-back --prefix`, if it finds no deletion"),
     ],
 )
 def test_the_page_of_bounds_has_the_requests(job, row: str) -> None:

@@ -1,6 +1,7 @@
 """The searches cross delete markers only to prove that no earlier chunk exists, and miss no chunk behind a gap."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -10,7 +11,7 @@ from agent.archive.continuation import continuation
 from agent.archive.expiry import expired_chunks
 from agent.archive.search import archive_end, chunk_with, last_chunk, map_for_recovery
 from agent.aws.objects import PARALLEL_READS
-from agent.cli.give_back.stretches import stretches
+from agent.cli.give_back.stretches import Stretch, Stretches
 from agent.cli.past.reach import has_no_chunk_between, periods
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import Manifest, Replayed
@@ -22,6 +23,12 @@ DAY = 86_400
 NEWEST = 365 * DAY
 OLDEST = NEWEST - DAY
 END = time_of(NEWEST)
+
+
+def stretches(store: VersionedStore, bases: list[Manifest]) -> list[Stretch]:
+    by_name = {each.name: each for each in bases}
+    divided = Stretches(store, SimpleNamespace(manifest=by_name.get, readable_manifests=list), by_name, pytest.fail)
+    return list(map(divided.at, range(len(bases))))
 
 
 def expired(store: VersionedStore, *kept: Manifest) -> list[int]:

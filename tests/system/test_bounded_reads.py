@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.aws.imds import Imds
+from agent.cli.give_back.candidates import Allowance
 from agent.cli.give_back.newer_warning import MOST_SECONDS
 from agent.etcd.channels import TlsFiles
 from agent.etcd.files import records as etcd_records
@@ -42,6 +43,7 @@ def test_the_reference_names_exactly_the_limits_of_the_code() -> None:
 
 def test_the_reference_names_the_bounds_of_give_back_and_of_a_bundle() -> None:
     page = (ROOT / "docs/reference/limits.md").read_text(encoding="utf-8")
+    assert f"searches at most {Allowance().chunks:,} chunks" in page
     assert f"later writes for at most {MOST_SECONDS} seconds" in page
     assert f"valid for at most {LONGEST_CHAIN} [rotations" in page
 

@@ -16,8 +16,10 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from datetime import datetime
 from functools import partial
 
+from agent.cli.give_back.candidates import Allowance
 from agent.cli.give_back.comparison import Choice, Comparison, Leases
 from agent.cli.give_back.deletions import Deletions
 from agent.cli.give_back.key_client import KeyClient
@@ -29,9 +31,10 @@ from agent.cli.give_back.newer_state import Newer
 from agent.cli.give_back.newer_warning import NewerCheck, Selection
 from agent.cli.give_back.order import Order
 from agent.cli.give_back.preview import LEASE_CHOICES, choose
-from agent.cli.give_back.search import Found, from_named, last_deleted
+from agent.cli.give_back.search import Found, Wanted, from_named, last_deleted
 from agent.cli.give_back.source import Past
 from agent.cli.give_back.target import find_target
+from agent.cli.give_back.unsearched import Period
 from agent.cli.give_back.writer import Outcome, Writer
 from agent.cli.keys.download import NamedSnapshot, add_base64_argument, key_bytes
 from agent.cli.keys.index import Entry, KeyIndex
@@ -53,7 +56,8 @@ from agent.cli.shared.progress import KEYS, print_above, progress
 from agent.cli.shared.reachability import require_members
 from agent.cli.shared.recording import changed
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings, same_cluster
-from agent.model.bucket.log_archive import Point
+from agent.cli.shared.times import EXAMPLES
+from agent.model.bucket.log_archive import AtTime, Point
 from agent.model.commands import PROGRAM, command_line
 from agent.model.faults import CallError, NothingChanged, Refused, Unavailable
 from agent.model.ids import ClientUrl
@@ -78,6 +82,9 @@ with the command that undoes it.
 With --namespace, it finds the moment before the deletion of that Kubernetes
 namespace began, and gives back its objects, owners first. If the namespace is
 active in the state that --from or --at names, it uses that state instead.
+
+Each search is bounded. It names the times that it has not searched, and the
+command with --since that searches them.
 
 It reads the bucket, and needs etcd's client port with the login of [auth] or a
 certificate. The log archive also needs etcd on this machine. Exit code 0 if it
@@ -108,6 +115,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     source = parser.add_mutually_exclusive_group()
     source.add_argument("--from", dest="source", type=selector_argument, metavar=SELECTOR_METAVAR, help=HISTORY_HELP)
     source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
+    parser.add_argument(
+        "--since", type=_time, metavar="TIME", help="search all backups back to this time, however long"
+    )
+    parser.add_argument(
+        "--until", type=_time, metavar="TIME", help="with --prefix and --since: and only up to this time"
+    )
 
     # What is written. `--only-missing` only names the default, so no code reads it.
     mode = parser.add_mutually_exclusive_group()
@@ -155,6 +168,13 @@ def _endpoint(text: str) -> ClientUrl:
     return ClientUrl(text.removesuffix("/"))
 
 
+def _time(text: str) -> datetime:
+    point = point_argument(text)
+    if not isinstance(point, AtTime):
+        raise argparse.ArgumentTypeError(f"expected a time such as {EXAMPLES}, got a revision")
+    return point.time
+
+
 def _namespace_name(text: str) -> bytes:
     if not re.fullmatch(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?", text):
         raise argparse.ArgumentTypeError(f"expected a name of lower-case letters, digits and hyphens, got {text!r}")
@@ -182,16 +202,31 @@ def _selection(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Sel
     return Selection([root], Namespace(args.namespace, root))
 
 
+def _period(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Period | None:
+    """Return the period that `--since` and `--until` name, or None without them."""
+    if args.until is not None and args.namespace is not None:
+        parser.error("--until is for the list of deletions. To search for a namespace back from a time, pass --at")
+    if args.until is not None and (args.since is None or args.since > args.until):
+        parser.error("--until needs --since with an earlier time, as in --since 26h --until 24h")
+    if args.since is None:
+        return None
+    if args.namespace is None and (args.source is not None or args.at is not None):
+        parser.error("--since lists deletions, and --from or --at gives keys back: leave one of them out")
+    return Period(args.since, args.until)
+
+
 def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     """Compare an earlier state with the cluster, and write the keys that the operator chooses."""
     check_tls_arguments(parser, args)
     selection = _selection(parser, args)
+    period = _period(parser, args)
+    command = partial(_command, args)
     settings = load_settings(args, needs=("etcd.quota_backend_bytes",))  # to check that the keys fit into the database
     clients = Wiring(settings, reads_once=True)
 
     # Without a source, the command only lists the deletions that could be undone.
     if selection.namespace is None and args.source is None and args.at is None:
-        list_deletions(Past(clients), selection.prefixes, partial(_command, args))
+        list_deletions(Past(clients), selection.prefixes, command, period, Allowance())
         return 0
 
     # Fail early if this machine cannot reach the members. That test does not log in, because the operator's own etcd
@@ -213,13 +248,12 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
 
         # 2. Open the source, and index its selected keys. If it is the very state that the operator has named, and not
         # the result of a search, warn if the bucket has newer values of those keys. `notes` are shown in step 5.
-        found = stack.enter_context(_source(past, selection, source, members, args))
+        found = stack.enter_context(_source(past, selection, source, period, members, args))
         index = stack.enter_context(found.copy.index(found.revision, selection.has))
         notes = found.notes + _without_keys(index, selection)
         with_leases = args.leases not in (None, Leases.SKIP)  # for the warning and for a namespace; step 5 may yet ask
         if found.is_as_named:
             newer = Newer(members.get, overwrite=args.overwrite, with_leases=with_leases)
-            command = partial(_command, args)
             is_latest = args.source == NamedSnapshot("latest")
             with closing(newer):
                 notes += NewerCheck(past, found.copy, index, selection, command, args.elapsed, is_latest).run(newer)
@@ -252,19 +286,23 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         if choice is None:  # a dry run, or there is nothing to write; a refusal at the prompt raises
             return 0
 
-        # 6. Write. Ctrl-C only sets `stop`, so that the outcome of the current batch is still found out.
+        # 6. Write. Ctrl-C only sets `members.stop`, so that the outcome of the current batch is still found out.
         origin = _origin(past, found.copy, index.revision)
         writer = Writer(index, members, deletions, compared_at=revision, leases=choice.leases, family=family)
-        stop = members.stop
-        with signals.set_by_signals(stop):
-            outcomes = writer.run(filter(choice.selects, comparison), args.rate, members.clock, stop.is_set)
+        with signals.set_by_signals(members.stop):
+            outcomes = writer.run(filter(choice.selects, comparison), args.rate, members.clock, members.stop.is_set)
             repeat = _how_to_repeat(found.copy.option(index.revision), choice)
-            return _write_and_report(outcomes, sum(map(choice.selects, comparison)), repeat, stop, origin)
+            return _write_and_report(outcomes, sum(map(choice.selects, comparison)), repeat, members.stop, origin)
 
 
 @contextmanager
 def _source(
-    past: Past, selection: Selection, source: NamedSnapshot | Point | None, members: Members, args: argparse.Namespace
+    past: Past,
+    selection: Selection,
+    source: NamedSnapshot | Point | None,
+    period: Period | None,
+    members: Members,
+    args: argparse.Namespace,
 ) -> Iterator[Found]:
     """Provide the state to give back: the named one or, for a namespace, the one that the search finds."""
     if selection.namespace is None:
@@ -274,19 +312,31 @@ def _source(
         return
 
     current = current_namespace(selection.namespace, members.get)  # refuses while it is Terminating
+    wanted = Wanted(selection.namespace, partial(_command, args), period, Allowance())
     if source is not None:
-        with from_named(past, selection.namespace, source) as found:
-            yield found
-        return
+        search = from_named(past, wanted, source)
+    else:
+        search = last_deleted(past, wanted, current.create_revision if current else None)
 
-    with last_deleted(past, selection.namespace, current.create_revision if current else None) as found:
-        # The search warns of what it could not read, but with `--yes` no operator reads that before the writes.
-        if args.yes and not args.dry_run and past.may_be_abandoned(found.copy.generation):
-            assert found.revision is not None  # a search names the revision that it has found
-            why = f"the cluster may have abandoned {found.copy.describe(found.revision)}: see the warning above"
-            option = found.copy.option(found.revision)
-            raise NothingChanged(f"{why}. If you want that state, pass {option}")
+    with search as found:
+        # The search warns of what it could not read or has skipped, but with `--yes` no operator reads that in time.
+        if args.yes and not args.dry_run:
+            _require_certainty(found, may_be_abandoned=source is None and past.may_be_abandoned(found.copy.generation))
         yield found
+
+
+def _require_certainty(found: Found, *, may_be_abandoned: bool) -> None:
+    """Raise Refused if the state that a search has found may not be the last one of that namespace."""
+    assert found.revision is not None  # a search names the revision that it has found
+    state = found.copy.describe(found.revision)
+    if may_be_abandoned:
+        why = f"the cluster may have abandoned {state}: see the warning above"
+    elif found.skipped is not None:
+        console.say(*found.notes)
+        why = f"a later namespace than that in {state} may have existed: the command above searches for one"
+    else:
+        return
+    raise NothingChanged(f"{why}. If you want that state, pass {found.copy.option(found.revision)}")
 
 
 def _entries_in_order(index: KeyIndex, order: Order) -> Iterator[Entry]:

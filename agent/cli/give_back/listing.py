@@ -6,18 +6,22 @@ database does: its history has every deletion since its last compaction. So the 
 1. Scan the log archive, newest first, for requests that may delete such keys.
 2. Open a *state* whose history covers those requests: a snapshot, or a replay of the log archive on a snapshot.
 3. Read the deletions from that history. The command that undoes one gives back the revision just before it.
+
+Unless the operator names a period, the search ends after the first state with deletions, or when its `Allowance` is
+used up. It always says which times it has not searched.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from datetime import datetime
 from functools import partial
 from typing import NamedTuple
 
 from agent.archive.search import archive_end, last_or_oldest
-from agent.cli.give_back.candidates import candidates
+from agent.cli.give_back.candidates import Allowance, Scan
 from agent.cli.give_back.scope import Scope
 from agent.cli.give_back.source import Past
+from agent.cli.give_back.unsearched import Period, Unsearched, Why, report
 from agent.cli.keys.download import starting_with
 from agent.cli.past.states import Copy
 from agent.cli.shared import console
@@ -29,8 +33,6 @@ from agent.model.faults import CallError, Refused
 from agent.model.units import counted, one_of, timestamp
 from agent.system.quoting import abridged
 
-MOST_STATES = 5
-"""The most states to open. Each costs the download of a snapshot, and perhaps a replay."""
 SHOWN = 5
 """Of each state, this many of the newest deletions are shown, and as many of the largest."""
 NEAR_REVISIONS = 20
@@ -39,6 +41,10 @@ NEAR_REVISIONS = 20
 WHAT_THE_COMMANDS_DO = (
     "Each command restores every key below the prefix that existed just before that deletion and is missing now, "
     "even one that was deleted later. It lists the keys, and asks."
+)
+MAY_LACK_A_PART = (
+    "warning: the oldest of these may have begun in the time that was not searched. "
+    "Its command then gives back only some of the keys."
 )
 
 
@@ -71,59 +77,103 @@ def grouped(revisions: Iterable[tuple[int, int, bytes, int]]) -> Iterator[Deleti
     yield from filter(None, [series])
 
 
-def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str], str]) -> None:
+def list_deletions(
+    past: Past, prefixes: Sequence[bytes], command: Callable[[str], str], period: Period | None, allowance: Allowance
+) -> None:
     """Print the deletions as they are found. Raise Refused at the end if a state could not be read.
 
-    `command` turns an option such as "--at 812" into the whole command line that gives back that state.
+    `command` turns an option such as "--at 812" into the whole command line with it. `period` is what the operator has
+    named. All of it is searched, and `allowance` applies only without one.
     """
     console.note("searching the backups for deletions, newest first. Ctrl-C is safe: the search changes nothing.")
-    listed: list[dict[str, object]] = []
-    console.record(deletions=listed, written=0)  # for `--json`; the list is filled below
+    listing = _Listing(past, prefixes, command, period)
+    console.record(deletions=listing.listed, written=0)  # for `--json`; the search fills the list
 
-    # A state shows the deletions back to its last compaction. Its revisions then leave the scope, so that no deletion
-    # is listed twice.
-    unread = Scope(past.ends())
-    opened = 0
-    failure = None
-    for place, _ in candidates(past, partial(_may_delete, tuple(prefixes)), unread):
-        generation = place.stretch.base.name.generation
-        # After a failure no more replays are tried: this machine may have no etcd. A snapshot needs none.
-        is_replay = place.entry is not None
-        if not unread.has_any_of(generation) or (failure and is_replay):
-            continue
-        opened += 1
-        if opened > MOST_STATES:
-            console.say("Older backups were not searched.")
-            break
-
+    with closing(listing.scan):
         try:
-            with past.open(place) as copy, copy.index(revision=None, wanted=starting_with(*prefixes)) as index:
-                deletions = sorted(grouped(index.deletions(unread.revisions(generation))), reverse=True)
-                unread.drop_after(generation, index.database.compact_revision)
-        except CallError as trouble:
-            failure = failure or trouble
-            continue
+            listing.search(allowance if period is None else Allowance.unlimited(), lists_all=period is not None)
+            nothing = f"No deletion below {one_of(map(abridged, prefixes))} was found."
+            console.say(WHAT_THE_COMMANDS_DO if listing.listed else nothing)
+        finally:  # also after Ctrl-C or a failure of S3
+            if listing.may_lack_a_part:
+                console.say(MAY_LACK_A_PART)
+            console.say(*report(listing.unsearched()))
 
+    console.say(
+        "Nothing was changed. If your deletion is not listed, name a time before it, as in --from 2h.",
+        f"If it has just happened, run {advised('snapshot', 'take')}, and then this command again.",
+    )
+    if listing.failure:
+        raise Refused(f"the list may be incomplete: {listing.failure}")
+
+
+class _Listing:
+    def __init__(
+        self, past: Past, prefixes: Sequence[bytes], command: Callable[[str], str], period: Period | None
+    ) -> None:
+        self._past = past
+        self._prefixes = prefixes
+        self._command = command
+        # A state shows the deletions back to its last compaction. Its revisions then leave the scope, so that no
+        # deletion is listed twice.
+        self._unread = Scope(past.ends())
+        self.scan = Scan(past, partial(_may_delete, tuple(prefixes)), self._unread, period)
+        self.listed: list[dict[str, object]] = []
+        self.failure: CallError | None = None  # of the first state that could not be read
+        self._failed_from: Period | None = None  # what was left to search at that failure
+        self._earlier_part: tuple[int, int] | None = None  # the generation and revision back to which one may end
+
+    def search(self, allowance: Allowance, *, lists_all: bool) -> None:
+        for place, _ in self.scan.candidates(allowance):
+            # After a failure no more replays are tried: this machine may have no etcd. A snapshot needs none.
+            if self.failure and place.entry is not None:
+                allowance.states += 1  # none is opened
+                continue
+
+            generation = place.stretch.base.name.generation
+            try:
+                with self._past.open(place) as copy, copy.index(None, starting_with(*self._prefixes)) as index:
+                    deletions = sorted(grouped(index.deletions(self._unread.revisions(generation))), reverse=True)
+                    compacted = index.database.compact_revision
+            except CallError as trouble:
+                if not self.failure and not self.scan.is_cut_off(place, trouble):
+                    self.failure = trouble
+                    self._failed_from = self.scan.rest()
+                continue
+
+            self._show(deletions, copy, index.as_of)
+            self._unread.drop_after(generation, compacted)
+
+            # A compaction can divide a deletion of key after key. The command for its later part would give back only
+            # some of the keys, so the search goes on.
+            may_be_divided = bool(deletions) and deletions[-1].first - compacted <= NEAR_REVISIONS
+            self._earlier_part = (generation, compacted - NEAR_REVISIONS) if may_be_divided else None
+            if deletions and not may_be_divided and not lists_all:
+                return
+
+    @property
+    def may_lack_a_part(self) -> bool:
+        """Whether the search has ended where an earlier part of the oldest listed deletion may lie."""
+        return self._earlier_part is not None and not self.scan.has_passed(*self._earlier_part)
+
+    def _show(self, deletions: Sequence[Deletion], copy: Copy, as_of: datetime) -> None:
+        """Print the newest and the largest of one state's deletions, which must be sorted with the newest first."""
         largest = sorted(deletions, key=lambda deletion: -deletion.keys)[:SHOWN]
         shown = {*deletions[:SHOWN], *largest}
         for deletion in sorted(shown, reverse=True):
             # A database has no times. If the log archive cannot date the deletion, the state's own time is a bound.
-            deleted_by = archived_at(past.chunks, copy, deletion.last) or index.as_of
-            listed.append(_show(deletion, deleted_by, command(copy.option(deletion.first - 1))))
+            deleted_by = archived_at(self._past.chunks, copy, deletion.last) or as_of
+            self.listed.append(_print(deletion, deleted_by, self._command(copy.option(deletion.first - 1))))
         if len(deletions) > len(shown):
             console.say(f"Not shown: {counted(len(deletions) - len(shown), 'deletion')} of no more keys than these.")
 
-    nothing = f"No deletion below {one_of(map(abridged, prefixes))} was found."
-    console.say(
-        WHAT_THE_COMMANDS_DO if listed else nothing,
-        "Nothing was changed. If your deletion is not listed, name a time before it, as in --from 2h.",
-        f"If it has just happened, run {advised('snapshot', 'take')}, and then this command again.",
-    )
-    if failure:
-        raise Refused(f"the list may be incomplete: {failure}")
+    def unsearched(self) -> list[Unsearched]:
+        periods = filter(None, (self.scan.skipped, self._failed_from or self.scan.rest()))
+        left = (Unsearched(period, Why.LIMIT, self._command(period.options)) for period in periods)
+        return [*self.scan.out_of_reach(), *left]
 
 
-def _show(deletion: Deletion, deleted_by: datetime, command: str) -> dict[str, object]:
+def _print(deletion: Deletion, deleted_by: datetime, command: str) -> dict[str, object]:
     """Print a deletion, and return it for `--json`. `deleted_by` is a time by which it had happened."""
     first, last, keys, example = deletion
     at = f"revision {first}" if first == last else f"revisions {first} to {last}"

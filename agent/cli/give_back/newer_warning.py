@@ -12,6 +12,7 @@ at 10:30. The state of 10:29 is then the better source. The check has three step
 This is only advice. No failure stops the command, and the search has a time limit.
 """
 
+from bisect import bisect_right
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
@@ -23,6 +24,7 @@ from agent.cli.give_back.kubernetes import Namespace, decode
 from agent.cli.give_back.newer_state import Newer
 from agent.cli.give_back.scope import Scope
 from agent.cli.give_back.source import Past, Place
+from agent.cli.give_back.unsearched import Period, Unsearched, Why, lines, record
 from agent.cli.keys.diff import Kind, differences
 from agent.cli.keys.index import KeyIndex
 from agent.cli.past.points import at_option
@@ -89,6 +91,7 @@ class NewerCheck:
     is_latest: bool = False  # the operator has written `latest`, and may take that for the newest state
 
     _notes: list[str] = field(default_factory=list)
+    _unchecked: list[Unsearched] = field(default_factory=list)  # what the notes say was not checked, for `--json`
     _scope: Scope = field(default_factory=Scope)
     _gap: tuple[datetime, SnapshotName] | None = None
     """Set if the log archive has gaps after the source: (when the first gap begins, the snapshot after the last)."""
@@ -111,13 +114,18 @@ class NewerCheck:
                 self._compare(newer, best)
         except CallError as trouble:
             self._notes.append(f"warning: whether the bucket has newer values is unknown: {trouble}")
+            self._leave(self.index.as_of, self.copy.option(self.index.revision))
 
         if self._gap is not None:
             since, name = self._gap
             when = f"between {timestamp(since)} and {timestamp(name.taken_at)}"
             self._notes.append(f"Writes {when} that the log archive lacks were not checked for newer values.")
             self._notes.append(f"To include them, pass --from {name}, or an earlier one from `snapshot list`.")
+            period = Period.around([since, name.taken_at])
+            self._unchecked.append(Unsearched(period, Why.GAP, self.command(f"--from {name} --dry-run")))
 
+        self._notes += lines(self.past.rolled_back)
+        record([*self._unchecked, *self.past.rolled_back])
         return self._notes
 
     def _explain_latest(self) -> None:
@@ -152,12 +160,18 @@ class NewerCheck:
     def _is_late(self) -> bool:
         return self.elapsed() > self._deadline
 
-    def _note_unchecked(self, what: str, option: str) -> None:
+    def _note_unchecked(self, what: str, since: datetime, option: str) -> None:
         """Note that the time ran out before `what` was checked. `option` names a source from which to check on."""
+        self._leave(since, option)
         self._notes.append(f"{what} was not checked for newer values: the check ends after {MOST_SECONDS} s.")
         self._notes.append(
             f"If the keys were lost after that, check on from a later source: try {option} with --dry-run."
         )
+
+    def _leave(self, since: datetime, option: str) -> None:
+        """Leave all that follows this time to another check, from the source that `option` names."""
+        command = self.command(f"{option} --dry-run")
+        self._unchecked.append(Unsearched(Period.around([since, None]), Why.LIMIT, command))
 
     def _requests(self) -> Generator[tuple[int | Archived, KeyRequest]]:
         """Yield the requests after the source, each with its position, until the time is up."""
@@ -170,7 +184,8 @@ class NewerCheck:
                 for revision, key, pair in whole.history(self.index.revision):
                     yield revision, KeyRequest(key, pair.value if pair else None, is_leased=bool(pair and pair.lease))
                     if self._is_late():
-                        self._note_unchecked(f"What follows revision {revision}", self.copy.option(revision))
+                        what = f"What follows revision {revision}"  # a database has no times but its own
+                        self._note_unchecked(what, self.index.as_of, self.copy.option(revision))
                         return
 
         # Then those in the log archive.
@@ -187,7 +202,7 @@ class NewerCheck:
                         yield archived, request
                 if self._is_late():
                     chunk = archived.chunk
-                    self._note_unchecked(f"The log archive after {timestamp(chunk.at)}", at_option(chunk))
+                    self._note_unchecked(f"The log archive after {timestamp(chunk.at)}", chunk.at, at_option(chunk))
                     return
 
     def _entries(self) -> Generator[tuple[Archived, bytes]]:
@@ -197,15 +212,21 @@ class NewerCheck:
         up to the next snapshot.
         """
         generation = self.copy.generation
-        stretches = self.past.stretches if generation != IMPORTED_GENERATION else ()  # no archive follows an import
         source = (generation, self.index.database.revision)
+        if generation == IMPORTED_GENERATION:  # no archive follows an import
+            return
+
+        # Begin with the stretch that has the source.
+        stretches = self.past.stretches
+        up_to_source = bisect_right(stretches.names, source, key=lambda name: (name.generation, name.revision))
+        first = stretches.covering(up_to_source - 1) or 0
 
         # The time from which entries may be missing. None: the entries that were read lead up to the next snapshot.
         gap_since: datetime | None = self.index.as_of
-        for stretch in stretches:
-            name = stretch.base.name
+        for position, name in enumerate(stretches.names[first:], start=first):
             # Skip the generations before the source's, and each snapshot that has writes which a `recover` undid.
-            if name.generation < generation or not self._scope.has(name):
+            stretch = stretches.at(position) if name.generation >= generation and self._scope.has(name) else None
+            if stretch is None:
                 continue
 
             # No entries have led up to this snapshot, although it is later than the source. So the archive has a gap.

@@ -1,11 +1,12 @@
 """What the search for a namespace tells the operator: notes on the state that it has found, and its refusals."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from agent.cli.give_back.kubernetes import Namespace
 from agent.cli.give_back.moment import BeforeDeletion, Encrypted, Moment
 from agent.cli.give_back.scope import Scope
 from agent.cli.give_back.source import Past, Place
+from agent.cli.give_back.unsearched import Period, Unsearched, Why
 from agent.cli.past.states import Copy
 from agent.model.faults import CallError, NothingChanged, Refused
 from agent.model.units import timestamp
@@ -26,10 +27,14 @@ def describe(namespace: Namespace, moment: Moment) -> str:
     return f"warning: this is the last known state of {namespace}. {lacks}: {TAKE}."
 
 
-def earlier_namespace(past: Past, scope: Scope, copy: Copy, moment: Moment) -> Iterator[str]:
-    """Yield how to ask for an earlier namespace of the same name, if the bucket has a state that may have one."""
+def earlier_namespace(
+    past: Past, scope: Scope, copy: Copy, moment: Moment, command: Callable[[str], str]
+) -> Iterator[Unsearched]:
+    """Yield the time before this state, if the bucket has a state that may have an earlier namespace of that name."""
     if option := _option_before_creation(past, scope, copy, moment):
-        yield f"If an earlier namespace of that name was deleted too, and you want that one, pass {option}."
+        oldest = (name.taken_at for name in past.stretches.names[:1])
+        period = Period.around([*oldest, copy.replayed_until or copy.base.name.taken_at])
+        yield Unsearched(period, Why.EARLIER, command(option))
 
 
 def _option_before_creation(past: Past, scope: Scope, copy: Copy, moment: Moment) -> str | None:
@@ -43,10 +48,10 @@ def _option_before_creation(past: Past, scope: Scope, copy: Copy, moment: Moment
 
     # Otherwise use the newest snapshot from before then: replayed if the log archive continues it, or as it is.
     # The replay stays within the scope, because a `recover` may have undone the revisions after that.
-    for stretch in reversed(past.stretches):
-        name = stretch.base.name
+    for position, name in reversed(list(enumerate(past.stretches.names))):
         last = min(before_creation, scope.revisions(name.generation))
-        if name.generation <= copy.generation and name.revision <= last:
+        is_earlier = name.generation <= copy.generation and name.revision <= last
+        if is_earlier and (stretch := past.stretches.at(position)) is not None:
             return f"--from {name}" if stretch.end is None else f"--at {last}"
     return None
 
@@ -63,21 +68,15 @@ def deletion_is_hidden(namespace: Namespace, encrypted: Encrypted) -> Refused:
     return NothingChanged(f"{why}. {written}. Name a state from before the deletion with --at or --from")
 
 
-def no_earlier_one(namespace: Namespace, scope: Scope) -> Refused:
+def no_earlier_one(namespace: Namespace) -> Refused:
     todo = "to give back objects that were deleted from it, name an earlier state with --at or --from"
-    return _not_found(f"{namespace} exists, and the bucket shows no earlier one that was deleted: {todo}", scope)
+    return NothingChanged(f"{namespace} exists, and the search found no earlier one that was deleted: {todo}")
 
 
-def none_up_to_named(namespace: Namespace, scope: Scope) -> Refused:
-    what = f"the bucket does not show an active {abridged(namespace.key)} up to that point"
-    return _not_found(f"{what}: leave out --from or --at. {CHECK_THE_NAME}", scope)
+def none_up_to_named(namespace: Namespace) -> Refused:
+    what = f"the search found no active {abridged(namespace.key)} up to that point"
+    return NothingChanged(f"{what}: leave out --from or --at. {CHECK_THE_NAME}")
 
 
-def none_at_any_time(namespace: Namespace, scope: Scope) -> Refused:
-    what = f"the bucket does not show an active {abridged(namespace.key)} at any time"
-    return _not_found(f"{what}: {TAKE}. {CHECK_THE_NAME}", scope)
-
-
-def _not_found(why: str, scope: Scope) -> Refused:
-    undone = ". What `recover` undid was not searched: name such a state with --at or --from" if scope.ends else ""
-    return NothingChanged(f"{why}{undone}")
+def none_found(namespace: Namespace) -> Refused:
+    return NothingChanged(f"the search found no active {abridged(namespace.key)}: {TAKE}. {CHECK_THE_NAME}")

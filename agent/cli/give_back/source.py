@@ -11,14 +11,15 @@ from functools import cached_property, partial
 from itertools import groupby
 from typing import NamedTuple
 
-from agent.archive.search import last_rollback, valid_manifests
-from agent.cli.give_back.stretches import Stretch, stretches
+from agent.archive.search import last_rollback
+from agent.cli.give_back.stretches import Stretch, Stretches
 from agent.cli.give_back.undone_past import last_revisions
+from agent.cli.give_back.unsearched import Period, Unsearched, Why
 from agent.cli.past.states import Copy, States
 from agent.cli.shared import console
 from agent.model.bucket.rollback import present_since
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
-from agent.model.faults import CallError, try_read
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, SnapshotName
+from agent.model.faults import try_read
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.wiring.clients import Wiring
@@ -30,10 +31,6 @@ UNKNOWN_SOURCE = (
 UNKNOWN_ROLLBACK = (
     "warning: whether generation {} was rolled back is unknown ({}). "
     "If it was, this command may offer abandoned writes: check the keys with --dry-run."
-)
-BEFORE_A_ROLLBACK = (
-    "All disks of generation {} were rolled back, and its backups from before that are not searched. "
-    "To use one, pass --from with a time or a snapshot from `snapshot list`."
 )
 
 
@@ -51,10 +48,11 @@ class Past(States):
         super().__init__(clients, warn=console.say)
         self._warned_of: set[int] = set()  # the generations for which `UNKNOWN_SOURCE` was printed
         self._unknown_rollbacks: set[int] = set()  # and those for which `UNKNOWN_ROLLBACK` was
+        self.rolled_back: list[Unsearched] = []  # the times that `stretches` has left out
 
     @cached_property
-    def stretches(self) -> list[Stretch]:
-        """The stretches of this cluster's readable snapshots, oldest first.
+    def stretches(self) -> Stretches:
+        """The stretches of this cluster's readable snapshots.
 
         Imported snapshots have none. Nor have those from before a rollback: a search must not offer abandoned writes.
         """
@@ -69,17 +67,10 @@ class Past(States):
             for name in names
             if name.generation != IMPORTED_GENERATION and (head is None or name.generation <= head.generation)
         ]
-        manifests = list(valid_manifests(self.snapshots.bucket.manifest, self._since_rollbacks(own)))
-
-        # Without the log archive, the snapshots can still be searched. Each is then a stretch without entries.
-        try:
-            return list(stretches(self.chunks, manifests))
-        except CallError as trouble:
-            console.say(f"warning: the log archive may have a newer state, but cannot be read: {trouble}")
-            return [Stretch(manifest) for manifest in manifests]
+        return Stretches(self.chunks, self.snapshots.bucket, self._since_rollbacks(own), console.say)
 
     def _since_rollbacks(self, names: list[SnapshotName]) -> Iterator[SnapshotName]:
-        """Yield the snapshots that follow their generation's last rollback, and say which others are left out."""
+        """Yield the snapshots that follow their generation's last rollback, and note the others in `rolled_back`."""
         listed = self.snapshots.listed
         for generation, of_generation in groupby(names, lambda name: name.generation):
             rollback = try_read(partial(last_rollback, self.chunks, listed, generation))
@@ -91,7 +82,8 @@ class Past(States):
             own = list(of_generation)
             present = [name for name in own if rollback is None or name.taken_at >= rollback]
             if present != own:
-                console.say(BEFORE_A_ROLLBACK.format(generation))
+                oldest = min(name.taken_at for name in own)
+                self.rolled_back.append(Unsearched(Period.around([oldest, rollback]), Why.ROLLBACK))
             yield from present
 
     def ends(self, newest: int = sys.maxsize) -> dict[int, int]:
@@ -119,6 +111,11 @@ class Past(States):
         return generation in self._unknown_rollbacks or any(later > generation for later in self._warned_of)
 
     @contextmanager
+    def download(self, snapshot: Manifest) -> Iterator[Copy]:
+        with self.snapshots.download(snapshot.name) as (_, file):
+            yield Copy(snapshot, file, snapshot.end.index)
+
+    @contextmanager
     def open(self, place: Place) -> Iterator[Copy]:
         """Provide this state as a database: by a download, or by a replay, which needs etcd on this machine."""
         base = place.stretch.base
@@ -126,8 +123,8 @@ class Past(States):
         entry = place.entry
         if end is None or entry is None:  # no chunk follows the snapshot, or the snapshot itself is wanted
             console.note(f"reading {base.name} ...")
-            with self.snapshots.download(base.name) as (_, file):
-                yield Copy(base, file, base.end.index)
+            with self.download(base) as copy:
+                yield copy
         else:
             console.note(f"replaying the log archive on {base.name} ...")
             with self._replayed(lambda _, replayer: replayer.to_entry(base, end, entry)) as copy:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.cli.give_back.listing import NEAR_REVISIONS
 from agent.cli.give_back.newer_state import Newer
 from agent.cli.give_back.newer_warning import MOST_SECONDS, NewerCheck, Selection
 from agent.cli.give_back.source import Past
@@ -138,17 +139,16 @@ def test_the_last_of_two_deletions_counts_unless_an_earlier_state_is_named(rig: 
     rig.time_passes()
     rig.delete_shop()
     rig.archive.ship()
-    dry = rig.shop("--dry-run").out
-    assert "To write: 1 key," in dry
-    assert "with UID tenant, the owner of /registry/namespaces/shop" in dry
-    earlier = dry.partition("you want that one, pass ")[2].partition(".\n")[0]
-    assert (rig.shop(*earlier.split()).code, rig.keys.values()) == (0, SHOP)
+    ran = rig.shop("--dry-run")
+    assert "To write: 1 key," in ran.out
+    assert "with UID tenant, the owner of /registry/namespaces/shop" in ran.out
+    assert (rig.keys.run(*suggested(ran)).code, rig.keys.values()) == (0, SHOP)
 
 
 def test_without_the_archive_snapshots_serve_and_need_no_etcd(rig: Rig) -> None:
     rig.keys.put(SHOP | {SETTINGS: as_json("earlier")})
     rig.keys.snapshot()
-    assert "exists, and the bucket shows no earlier one" in rig.shop().err
+    assert "exists, and the search found no earlier one" in rig.shop().err
     mistyped = rig.run("--namespace=sho").err
     assert "Ctrl-C is safe" in mistyped.splitlines()[0]
     assert "check the name" in mistyped
@@ -295,7 +295,7 @@ def test_the_advice_for_an_earlier_namespace_names_no_revision_that_a_recovery_u
     rig.keys.generation = 2
     rig.keys.snapshot()
     rig.recovered_to(kept)
-    assert f"you want that one, pass --at {kept}." in rig.shop("--dry-run").out
+    assert suggested(rig.shop("--dry-run"))[-3:] == ["--at", str(kept), "--yes"]
 
 
 def test_the_history_has_the_time_of_the_deletion(rig: Rig) -> None:
@@ -356,6 +356,55 @@ def test_a_script_must_name_a_state_that_may_be_abandoned(
     option = refused.err.partition("If you want that state, pass ")[2]
     assert rig.shop(*option.split()).code == 0
     assert rig.keys.values() == SHOP
+
+
+def test_a_script_is_given_no_namespace_from_behind_times_that_were_not_searched(rig: Rig, gateway: Gateway) -> None:
+    rig.keys.put(SHOP)
+    rig.keys.snapshot()
+    began = rig.delete_shop()
+    for _ in range(8):  # a day each
+        rig.keys.snapshot()
+        rig.time_passes(ship=False)
+
+    gateway.clear()
+    assert f"began with revision {began}," in rig.shop("--dry-run").out
+    manifests = gateway.requests(r"GET .*snapshots/.*\.json")
+    assert len(manifests) == len(set(manifests)) == 9
+
+    refused = rig.shop("--json")
+    assert (refused.code, rig.keys.values()) == (1, {})
+    (command,) = (each["command"] for each in json.loads(refused.out)["not_searched"] if each["why"] == "skipped")
+    assert f"\n  {command}\n" in refused.err
+    assert (rig.keys.run(*shlex.split(command)[1:], "--yes").code, rig.keys.values()) == (0, SHOP)
+
+
+def test_the_list_names_the_command_for_older_deletions(rig: Rig) -> None:
+    revisions = []
+    for _ in range(2):
+        for _ in range(NEAR_REVISIONS):
+            rig.keys.put({b"/p/a": b"v", b"/p/b": b"v"})
+        revisions.append(rig.keys.delete(b"/p/"))
+        rig.keys.snapshot()
+        rig.time_passes(ship=False)
+
+    ran = rig.keys.run("give-back", "--prefix=/p/", "--json")
+    first = json.loads(ran.out)
+    assert [each["revision"] for each in first["deletions"]] == revisions[1:]
+    second = json.loads(rig.keys.run(*shlex.split(first["not_searched"][-1]["command"])[1:], "--json").out)
+    assert second["deletions"][-1]["revision"] == revisions[0]
+
+
+def test_a_lost_chunk_before_the_deletion_is_a_gap_and_no_failure(rig: Rig) -> None:
+    rig.archive.begin()
+    rig.keys.put(SHOP)
+    rig.archive.ship()
+    rig.keys.put({b"/other": b"v"})
+    lost = rig.archive.ship()
+    rig.delete_shop()
+    rig.archive.ship()
+    rig.archive.chunks.delete(lost.generation, [lost.number])
+    assert "warning: this is the last known state" in rig.shop().out
+    assert rig.keys.values() == SHOP | {b"/other": b"v"}
 
 
 def test_a_namespace_that_a_recovery_undid_counts_only_if_it_is_named(rig: Rig) -> None:

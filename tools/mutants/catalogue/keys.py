@@ -6,6 +6,7 @@ WHILE_ASKED = "test_what_clients_do_while_the_operator_reads_is_kept_even_with_o
 LATE_WATCH = "test_a_deletion_that_the_watch_shows_late_is_restored_unless_the_key_was_written_again"
 SAME_ADDRESS = "test_nothing_is_written_to_a_new_cluster_at_the_same_address"
 NO_REPLY = "test_a_write_without_a_reply_is_read_back_and_not_sent_again"
+FULL_SCAN = "test_the_list_and_its_commands_have_the_deletions_of_a_full_scan"
 
 MUTANTS = (
     Mutant(
@@ -107,5 +108,41 @@ MUTANTS = (
         "Kubernetes deletes the namespace again, with what was given back.",
         "test_the_moment_before_the_last_deletion",
         replaces("moment_in", "revision - 1", "revision"),
+    ),
+    Mutant(
+        "give-back-hides-the-rest-of-a-stretch",
+        "A deletion lies in a time that the command claims to have searched.",
+        FULL_SCAN,
+        replaces("Scan.remaining", "self._position + 1", "self._position"),
+    ),
+    Mutant(
+        "give-back-looks-behind-no-compaction",
+        "A deletion before a compaction is missing from the list.",
+        FULL_SCAN,
+        never("Scan._scan", "is_compaction(...)"),
+    ),
+    Mutant(
+        "give-back-lists-half-of-a-deletion",
+        "The listed command gives back only the keys that were deleted after a compaction.",
+        "test_a_deletion_that_a_compaction_divides_is_listed_whole_or_with_a_warning",
+        replaces("_Listing.search", "not may_be_divided", "True"),
+    ),
+    Mutant(
+        "give-back-skips-in-silence",
+        "An older namespace of that name is given back as if it were the last.",
+        "test_a_namespace_that_came_and_went_between_later_snapshots_is_not_ruled_out",
+        replaces("Scan._skip_to", "self.rest(...)", "None"),
+    ),
+    Mutant(
+        "give-back-guesses-for-a-script",
+        "With --yes, an older namespace of that name is written before an operator has read the warning.",
+        "test_a_script_is_given_no_namespace_from_behind_times_that_were_not_searched",
+        never("_require_certainty", "skipped"),
+    ),
+    Mutant(
+        "give-back-scans-the-whole-retention",
+        "A search for a wrong prefix reads days of chunks.",
+        "test_a_longer_retention_costs_no_more_chunks_and_few_more_manifests",
+        replaces("Scan.candidates", "allowance.chunks > 0", "True"),
     ),
 )
