@@ -34,7 +34,11 @@ def outages(*changes: Change):
 def found(*changes: Change) -> list[tuple]:
     """Return each outage's bounds, which include the margin of 5 s, and its doubt."""
     return [
-        ((one.began_after - NOW).total_seconds(), (one.ended_by - NOW).total_seconds(), one.only_seen_by)
+        (
+            one.began_after and (one.began_after - NOW).total_seconds(),
+            (one.ended_by - NOW).total_seconds(),
+            one.only_seen_by,
+        )
         for one in outages(*changes)
     ]
 
@@ -76,7 +80,7 @@ def test_a_rolling_reboot_is_no_outage_although_its_bounds_overlap(terms, behind
     reboots = (
         absent(name, at - 10, at + 15, at + 18, its) for name, at, its in zip((A, B, C), starts, terms, strict=True)
     )
-    assert found(*reboots) == []
+    assert outages(*reboots) == []
 
 
 def test_equal_terms_of_two_generations_do_not_overlap() -> None:
