@@ -74,7 +74,8 @@ def _copy_repository(root: Path) -> None:
     """Copy the compiled modules too, but none that another process is still writing under a temporary name."""
     for name in ("agent", "lab", "packer", "terraform-example", "tests", "tools"):
         shutil.copytree(ROOT / name, root / name, ignore=shutil.ignore_patterns("*.pyc.*", ".terraform"))
-    shutil.copy(ROOT / "pyproject.toml", root)
+    for name in ("pyproject.toml", "README.md"):
+        shutil.copy(ROOT / name, root)
     binaries = ROOT / ".cache" / "etcd"
     if binaries.exists():
         (root / ".cache").mkdir()
