@@ -5,9 +5,9 @@ iterator of pieces, so it is never whole in memory.
 
 - The data is checked against the manifest (size, sha256) and etcd's trailer. That shows only that it is what
   was uploaded: `snapshot_damage` looks inside.
-- The file is either complete or absent. It is named `NAME.partial` until all checks pass. The next download overwrites
-  a leftover one.
-- The file is not synced, so it may not survive a power loss. `disk.put_in_place` syncs the data restored from it.
+- The file is either complete or absent. It is named `NAME.partial` until all checks pass. If a file of that name
+  is there, the download writes only the blocks that differ from it. The checks cover the kept blocks too.
+- A new file is not synced, so it may not survive a power loss. `disk.put_in_place` syncs the data restored from it.
 - A permanently invalid snapshot raises `Unusable`, a kind of `Refused`. In its message, `what` names the snapshot, and
   `hint` says what to do.
 """
@@ -18,7 +18,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from compression import zstd
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from io import BufferedReader
 from pathlib import Path
 from typing import IO, Any, cast
@@ -32,11 +32,15 @@ from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
 from agent.model.limits import ZSTD_WINDOW
 from agent.system import durable_files
+from agent.system.overwriting import Overwriter
 
 PIECE_BYTES = 1 << 20
 GZIP = b"\x1f\x8b"  # the first bytes of that format
 ZSTD_OPTIONS: dict[int, int] = {zstd.DecompressionParameter.window_log_max: ZSTD_WINDOW.most.bit_length() - 1}
 FILE_HINT = "copy the file again, or use another one"
+
+Write = Callable[[bytes], None]
+"""A function that writes the next piece to a file, or raises OSError."""
 
 
 class InvalidSnapshot(Unusable):
@@ -139,30 +143,48 @@ def no_trailer(what: str) -> Callable[[int], Refused]:
     )
 
 
+def partial_of(path: Path) -> Path:
+    """Return the name that a download to `path` has until all checks pass."""
+    return path.with_name(f"{path.name}.partial")
+
+
 @contextmanager
-def atomic_file(path: Path, check: Callable[[Path], None]) -> Iterator[IO[bytes]]:
-    """Open a temporary file, and rename it to `path` if the block and then `check` succeed. Replaces any file there."""
-    partial = path.with_name(f"{path.name}.partial")
-    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW
+def atomic_file(path: Path, check: Callable[[Path], None]) -> Iterator[Write]:
+    """Provide a function that writes a temporary file. Rename that to `path` if the block and then `check` succeed.
+
+    A temporary file that is already there is *patched*: only the blocks that differ are written.
+    """
+    partial = partial_of(path)
+    flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
+    is_patched = False
     try:
         with durable_files.refusing(f"writing {path}"):
-            with os.fdopen(os.open(partial, flags, 0o600), "wb", buffering=0) as file:
-                yield file
-            check(partial)
+            with os.fdopen(os.open(partial, flags, 0o600), "r+b", buffering=0) as file:
+                is_patched = os.fstat(file.fileno()).st_size > 0
+                overwriter = Overwriter()
+                yield lambda piece: overwriter.write(file, piece)
+                file.truncate(overwriter.size_bytes)
+
+            # The kept blocks were read from memory, and only a sync shows that they have reached the disk. A new file
+            # is synced later, while a replay or a restore works on it.
+            with durable_files.syncing_meanwhile(partial) if is_patched else nullcontext():
+                check(partial)
             partial.rename(path)
-    except BaseException:
-        with suppress(OSError):
-            partial.unlink(missing_ok=True)
+    except BaseException as error:
+        # After a failure of S3, the next try can still patch the file.
+        if not (is_patched and isinstance(error, Unavailable)):
+            with suppress(OSError):
+                partial.unlink(missing_ok=True)
         raise
 
 
-def write_all(file: IO[bytes], pieces: Iterator[bytes]) -> None:
+def write_all(write: Write, pieces: Iterator[bytes]) -> None:
     """Write each piece while the next one is decompressed. Both steps release the GIL."""
     with ThreadPoolExecutor(1, "writing") as pool:
         writing: Future[None] | None = None
         for piece in pieces:
             if writing is not None:
                 writing.result()  # raises a failed write's error, and keeps pieces from piling up in memory
-            writing = pool.submit(durable_files.write_fully, file, piece)
+            writing = pool.submit(write, piece)
         if writing is not None:
             writing.result()

@@ -46,7 +46,7 @@ from agent.etcd.files.snapshot_digest import SnapshotDigest
 from agent.model.bucket.snapshot import BackupInspection, ListedSnapshot, Manifest, SnapshotName
 from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
-from agent.system import heap, temporary_folder
+from agent.system import durable_files, heap, temporary_folder
 
 MIB = 1 << 20
 S3_URL = re.compile(r"s3://([^/]+)/(.+)")
@@ -241,7 +241,7 @@ class SnapshotStore:
         fault of this machine or its rights. With `is_checked`, the caller knows that the data with this digest is
         undamaged.
 
-        The folder must exist. A `.partial` file left by a killed agent is replaced. The file is not synced.
+        The folder must exist. A `.partial` file beside `into` is patched (`download.atomic_file`).
         """
 
         def check_pages(file: Path) -> None:
@@ -250,8 +250,8 @@ class SnapshotStore:
             self._refuse_known_damage(manifest)
 
         self._refuse_known_damage(manifest)
-        with download.atomic_file(into, check_pages) as file:
-            self.fetch_into(manifest, file, on_bytes)
+        with download.atomic_file(into, check_pages) as write:
+            self.stream_to(manifest, write, on_bytes)
 
     def _refuse_known_damage(self, manifest: Manifest) -> None:
         if (damage := self._damage.get(manifest.sha256)) is not None:
@@ -262,8 +262,12 @@ class SnapshotStore:
 
         Only the digest is checked, so that the keys of a damaged snapshot can still be read.
         """
+        self.stream_to(manifest, partial(durable_files.write_fully, file), on_bytes)
+
+    def stream_to(self, manifest: Manifest, write: download.Write, on_bytes: OnBytes) -> None:
+        """Pass the snapshot's pieces to `write`, on another thread. They are verified only once this returns."""
         with heap.trimming(), closing(self._contents_of(manifest, on_bytes)) as pieces:
-            download.write_all(file, pieces)
+            download.write_all(write, pieces)
 
     def verify(self, manifest: Manifest, on_bytes: OnBytes = lambda _: None) -> None:
         """Check the snapshot as `fetch` does, in a temporary file. Raise NoRoom if only its digest could be checked."""
@@ -284,8 +288,8 @@ class SnapshotStore:
     def fetch_url(self, url: str, into: Path, on_bytes: OnBytes = lambda _: None) -> None:
         """Download a file that `adopt` would import: decompressed and verified, or not at all. May raise Damage."""
         digest = SnapshotDigest()
-        with self.open_url(url) as pieces, download.atomic_file(into, bolt.check_pages) as file:
-            download.write_all(file, download.counted(of_a_database(url, pieces), digest, on_bytes))
+        with self.open_url(url) as pieces, download.atomic_file(into, bolt.check_pages) as write:
+            download.write_all(write, download.counted(of_a_database(url, pieces), digest, on_bytes))
             check(digest, download.no_trailer(url))
 
     def inspect(self, backup: Manifest | str, on_bytes: OnBytes = lambda _: None) -> BackupInspection:

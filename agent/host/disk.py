@@ -8,6 +8,7 @@
     DATA_ROOT/handover-BOOT    the request to detach a kept volume (`kept_volume`)
     DATA_ROOT/quarantine/TIME-gN-WHY/{data,identity.json}, and perhaps a note (`expiring_copies`)
     DATA_ROOT/scratch/seed-checked-SHA256-BOOT.db   a source snapshot; it gets this name once it is verified
+    DATA_ROOT/scratch/seed-base.db              the unverified base of another agent's replay (`base_file`)
     DATA_ROOT/scratch/restored-NONCE-BOOT/      a restored data directory; it gets this name once it is complete
     DATA_ROOT/scratch/TASK-….work/              a task's working directory (`scratch.working_folder`)
 
@@ -34,6 +35,7 @@ that directory to `data/`.
 import os
 import re
 import shutil
+import stat
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -42,7 +44,7 @@ from pathlib import Path
 from agent.etcd.files import bolt, keyless_leases, space_alarms
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.data_directory import PREPARED, state_of
-from agent.host import expiring_copies, identity_file, kept_volume, quarantine
+from agent.host import base_file, expiring_copies, identity_file, kept_volume, quarantine
 from agent.host.scratch import SCRATCH, remove_unless_in_use
 from agent.interfaces import Clock
 from agent.model.etcd.cluster import STOP_ALARM
@@ -56,6 +58,7 @@ from agent.system import durable_files
 # The names in scratch/. The groups are the digest or the nonce, and the boot ID.
 # An agent of 0.8.0 names its download `seed-SHA256-BOOT.db` once the digest is right. Such a file must not count.
 SOURCE_SNAPSHOT = re.compile(r"seed-checked-([0-9a-f]{64})-([0-9a-f]+)\.db")
+DOWNLOADS = "seed-*"  # a glob for the source snapshots of any boot, their unfinished files, and a replay's base
 RESTORED = re.compile(r"restored-([0-9A-Za-z]+)-([0-9a-f]+)")
 
 # The names in quarantine/ have the form TIME-gN-WHY, with `.1`, `.2` and so on after a repeated name. The first pattern
@@ -85,6 +88,7 @@ class DataRoot:
         self._identity = root / "identity.json"
         self._quarantine = root / quarantine.NAME
         self.scratch = root / SCRATCH
+        self.base = self.scratch / "seed-base.db"
         self._sizes: dict[str, SourceSize] = {}  # by digest: every round asks, and the answer takes a walk of the tree
 
     # ---- source snapshots and restored directories -------------------------------------------------------------------
@@ -115,10 +119,27 @@ class DataRoot:
             self.drop_source_snapshots()
         return True
 
-    def drop_source_snapshots(self) -> None:
-        """Delete the source snapshots, as far as that is possible. Each is as large as the database."""
-        for path in self.scratch.glob("seed-*.db"):
-            remove_unless_in_use(path)
+    def reuse_for_download(self, to: Path) -> None:
+        """Move the largest download to the path `to`, where the next one patches it. Delete the others, to make room.
+
+        That file is a replay's base, another source snapshot, or what an interrupted download has left. A source
+        snapshot thus loses its verified name before its first byte changes. Only a fetch may call this: no task that
+        reads a source snapshot runs beside it.
+        """
+        reused = None
+        with suppress(OSError):
+            largest = max(self.scratch.glob(DOWNLOADS), key=_reusable_bytes, default=None)
+            if largest is not None and _reusable_bytes(largest):
+                largest.rename(to)
+                base_file.await_last_write(to)
+                reused = to
+        self.drop_source_snapshots(but=reused)
+
+    def drop_source_snapshots(self, but: Path | None = None) -> None:
+        """Delete the source snapshots, and all other downloads. Each is as large as the database. Raise nothing."""
+        for path in self.scratch.glob(DOWNLOADS):
+            if path != but:
+                remove_unless_in_use(path)
 
     def restored(self, nonce: Nonce) -> Path:
         """Return the path of the data directory restored for this nonce. Create it only by a rename."""
@@ -200,9 +221,9 @@ class DataRoot:
             self._prepare()
         durable_files.write(self._identity, identity_file.to_json(identity))
 
-        # A member whose etcd has answered needs no source snapshot. One may remain from a recovery that chose other
-        # instances as its initial members.
-        if identity.stage is Stage.MEMBER:
+        # A member that joins or has answered needs no source snapshot, and the leader's data needs the room. One may
+        # remain from a recovery that chose other instances as its initial members, or that a returning quorum ended.
+        if identity.stage in (Stage.JOINING, Stage.MEMBER):
             self.drop_source_snapshots()
 
     def _prepare(self) -> None:
@@ -326,6 +347,12 @@ class DataRoot:
         except Unavailable, Refused:
             identity = None  # unreadable data must still be movable
         return "unknown" if identity is None else f"g{identity.generation:06d}"
+
+
+def _reusable_bytes(path: Path) -> int:
+    """Return the size of a file that may be patched, and else 0. Through a link, that would change another file."""
+    status = path.lstat()
+    return status.st_size if stat.S_ISREG(status.st_mode) and status.st_nlink == 1 else 0
 
 
 def _remove_if_empty(folder: Path) -> None:

@@ -2,7 +2,7 @@
 
 A rule chooses a task, and `runner.py` calls `Tasks.run` with it on a thread. An initial member that starts from a
 source snapshot needs two tasks in turn: `FetchSource` downloads the snapshot, and `RestoreSource` makes a data
-directory of it.
+directory of it. If `FetchBase` came first, that download writes only what a replay has changed.
 
 - Tasks make no decisions, and never write the member's data directory or identity file.
 - Their output stays below `scratch/` until an action puts it in place.
@@ -16,13 +16,17 @@ from pathlib import Path
 
 from agent.archive.replay import Watch, unwatched
 from agent.bucket.client import S3Bucket
+from agent.bucket.snapshot_download import partial_of
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.etcd.files.data_directory import database_in
+from agent.host import scratch
+from agent.host.base_file import BaseFile
 from agent.host.defragmentation import defragment_copy
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import NewMember, restore_source
 from agent.host.scratch import translate_copy_errors, working_folder
+from agent.host.scratch_database import require_room
 from agent.interfaces import Clock
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued, SnapshotName
 from agent.model.decision import tasks
@@ -83,6 +87,9 @@ class Tasks:
             case tasks.FetchSource(manifest=manifest):
                 self.fetch(manifest, on_bytes)
                 return manifest
+            case tasks.FetchBase(manifest=manifest):
+                self._fetch_base(manifest, on_bytes)
+                return None
             case tasks.DropLeases():
                 return store_without_keyless_leases(task, self._store, self._root, on_bytes)
             case tasks.RestoreSource():
@@ -148,10 +155,26 @@ class Tasks:
         """Download and verify the snapshot unless it is already there, and return its path in `scratch/`."""
         path = self._root.source_snapshot(manifest.sha256)
         if not path.exists():  # a file gets this name only once it is complete and checked
-            self._root.drop_source_snapshots()  # make room: each is as large as the database
             path.parent.mkdir(parents=True, exist_ok=True)
+            self._root.reuse_for_download(partial_of(path))
             self._store.fetch(manifest, path, on_bytes, is_checked=manifest.is_checked)
         return path
+
+    def _fetch_base(self, manifest: Manifest, on_bytes: OnBytes) -> None:
+        """Download as much of a replay's base as possible.
+
+        A failure is only logged. The recovery does not need the base, so no backoff or alert may follow.
+        """
+        path = self._root.base
+        try:
+            scratch.create(path.parent)
+            present_bytes = path.stat().st_size if path.exists() else 0  # from before a restart of the agent
+            require_room(path.parent, manifest.size_bytes - present_bytes)
+            self._store.stream_to(manifest, BaseFile(path).write, on_bytes)
+        except FileNotFoundError:
+            log.debug("the download of the replay's base ends, because its file was taken over or deleted")
+        except (CallError, OSError) as trouble:
+            log.warning("cannot fetch the replay's base, so the recovery may take longer: %s", trouble)
 
     def _restore(self, task: tasks.RestoreSource) -> None:
         """Restore the fetched snapshot into a directory that gets its final name only once it is complete.

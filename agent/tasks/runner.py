@@ -1,7 +1,7 @@
 """Runs tasks on threads and tracks their progress and outcome (see `agent.model.decision.tasks`).
 
-One task runs at a time, with one exception: a restore test is long and never urgent, so another task may begin while
-it runs. Threads are daemons, so an exiting agent does not wait for them. The next agent reuses or redoes their work.
+One task runs at a time, but another may begin beside a restore test or the download of a replay's base, because neither
+is urgent. Threads are daemons, so an exiting agent does not wait for them. The next agent reuses or redoes their work.
 """
 
 import logging
@@ -68,7 +68,7 @@ class ThreadTaskRunner:
         A restore test does not start if an unseen one still runs or has failed, even one of another snapshot.
         """
         with self._lock:
-            # Any task that the state shows as running blocks a restore test. A restore test blocks no other kind.
+            # Any task that the state shows as running blocks a restore test. `blocking_task` says what blocks others.
             is_test = isinstance(task, RestoreTest)
             in_the_way = self._state if is_test else blocking_task(self._state)
             if isinstance(in_the_way, TaskRunning):
@@ -102,8 +102,8 @@ class ThreadTaskRunner:
                 self._running_test = None
             if self._is_current(task):
                 self._state = ended
-            elif ended.trouble is not None:
-                # The state shows another task, so this is an unseen restore test. Keep its error for `begin` to show.
+            elif isinstance(task, RestoreTest) and ended.trouble is not None:
+                # The state shows another task, so this test is unseen. Keep its error for `begin` to show.
                 # A test without an error needs nothing, because its result is in the bucket.
                 self._unseen_failure = ended
 

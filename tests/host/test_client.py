@@ -476,6 +476,13 @@ def test_a_snapshot_that_was_fetched_in_vain_goes_once_the_instance_is_a_member(
         assert host.disk().seeds == seeds
 
 
+def test_a_base_that_was_fetched_in_vain_makes_room_for_a_join(host: Host, root: Path) -> None:
+    (root / "scratch").mkdir(parents=True)
+    (root / "scratch" / "seed-base.db").write_bytes(b"")
+    host.stamp(replace(IDENTITY, stage=Stage.JOINING, member_id=MemberId(1), cluster_id=ClusterId(1)), prepare=False)
+    assert list((root / "scratch").iterdir()) == []
+
+
 def test_the_restore_tool_is_asked_once_and_again_after_an_upgrade(host: Host, binary: Path, tmp_path: Path) -> None:
     tool = a_tool_that("etcdutl", f"echo x >> {tmp_path}/runs\necho ' --bump-revision uint'", tmp_path)
     assert host.can_bump_revisions()

@@ -349,6 +349,16 @@ def test_an_archive_that_cannot_be_read_is_not_taken_for_none(begin: Begin) -> N
     assert shipped <= sim.kept()
 
 
+def test_the_others_fetch_the_base_during_the_replay(begin: Begin) -> None:
+    sim = archived(begin, 0)
+    sim.run(30)  # until the first members' reports are stale, so that none of them has a turn
+    new = all_are_lost(sim)
+    recovers(sim)
+    (replay,) = replays(sim)
+    fetching = {each for each in new if any(f"{each}'s FetchBase" in line for line in sim.story)}
+    assert fetching == {*new} - {replay.instance}
+
+
 def test_the_archive_makes_up_for_a_corrupt_snapshot(begin: Begin) -> None:
     sim = archived(begin, 0, 1, tune=keep_little)
     sim.run_until(lambda: len(snapshots(sim)) == 2, within=90)

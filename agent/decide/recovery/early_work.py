@@ -10,6 +10,7 @@ The work depends on the source that the recovery would choose:
 - A member's raft log: that member's agent prepares the rescue. It uploads the data, but no manifest.
 - The newest snapshot: every agent fetches and verifies it.
 - The log archive: one agent replays it. That is safe before the proof, because the archive has only committed entries.
+  The others fetch its base meanwhile.
 
 Two things delay a replay. Meanwhile the agent that will probably be first fetches the snapshot to replay on.
 
@@ -35,7 +36,7 @@ from agent.model.bucket.generation import FiledReport, LeaderView, Report
 from agent.model.bucket.snapshot import Manifest
 from agent.model.copying import replace
 from agent.model.decision.actions import BeginTask, Decision
-from agent.model.decision.tasks import FetchSource, PrepareRescue, TaskEnded
+from agent.model.decision.tasks import FetchSource, PrepareRescue, ReplayArchive, TaskEnded
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 
@@ -50,7 +51,10 @@ class _Forecast:
 
 
 def replay_early(s: Situation) -> Decision | None:
-    """Begin the replay of the log archive when it has more than any disk, and it is certain whose turn that is."""
+    """Begin the replay of the log archive when it has more than any disk, and it is certain whose turn that is.
+
+    If it is another agent's turn, fetch that replay's base.
+    """
     if known_or(s.observed.log_archive, None) is None:
         return None  # the archive is empty, off or unread; returning here only saves computing the forecast
 
@@ -109,11 +113,12 @@ def fetch_early(s: Situation) -> Decision | None:
         # No replay is due, so the snapshot is needed only if it is the source itself.
         is_needed = isinstance(forecast.choice.source, Restore)
     else:
-        # A task means that this agent will replay on the snapshot, once the stricter forecast of `replay_early` agrees.
+        # This agent may be the one to replay on the snapshot, once the stricter forecast of `replay_early` agrees.
         # But the turns count only instances that have reported. A booting one with a lower ID will come first, unless
         # this disk has data.
         stays_first = s.holds_data or all(s.me.instance < other for other in forecast.booting)
-        is_needed = isinstance(replaying.action, BeginTask) and stays_first
+        would_replay = isinstance(replaying.action, BeginTask) and isinstance(replaying.action.task, ReplayArchive)
+        is_needed = would_replay and stays_first
     if not is_needed:
         return None
 

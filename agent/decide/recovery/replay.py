@@ -12,6 +12,7 @@ this agent's next step. `with_data` has the survivors' reports.
 - Agents take turns (`turns`), and those with the best raft log come first. The reason is a replay that fails for good:
   only the agent that tried it learns of that. If that agent has the best log, it goes on with its rescue at once. In
   another order, the instances before it would each repeat the failed replay, a turn apart.
+- The agents that wait for their turn fetch the base meanwhile. They then write only what the replay has changed.
 - Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`unused_data`).
 """
 
@@ -29,7 +30,7 @@ from agent.model.bucket.snapshot import ListedSnapshot, Manifest
 from agent.model.decision.actions import AlertOperator, BeginTask, Decision
 from agent.model.decision.advice import Do, Step, repair
 from agent.model.decision.reasons import Blocker, Reason
-from agent.model.decision.tasks import ReplayArchive, blocking_task
+from agent.model.decision.tasks import FetchBase, NoTask, ReplayArchive, TaskEnded, blocking_task
 from agent.model.etcd.versions import is_newer_minor
 from agent.model.faults import NEEDS_REPAIR
 from agent.model.ids import InstanceId
@@ -110,7 +111,9 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
     # 4. Begin when this agent's turn has come, and the backoff after a failure is over.
     begun = turns.begun(s, last_chunk.generation, able, newest, entries)
     if s.me.instance not in begun:
-        return wait(Blocker.RESCUE, f"{what}: it is the turn of {all_of(begun)} to replay it")
+        because = f"{what}: it is the turn of {all_of(begun)} to replay it"
+        fetch = _fetch_of_base(s, newest)
+        return wait(Blocker.RESCUE, because) if fetch is None else do(BeginTask(fetch), because)
     if not s.task_is_due:
         return alert_if_stuck(s, WAY_OUT) or wait(Blocker.RESCUE, f"{what}, and was not replayed yet: {s.task_problem}")
 
@@ -159,6 +162,30 @@ def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> List
 
     valid = [snapshot for snapshot in listed if snapshot.sound and snapshot.name.generation == newest.name.generation]
     return archived_snapshot.find(newest.name, valid) if all(snapshot.archived for snapshot in valid) else None
+
+
+def _fetch_of_base(s: Situation, base: Manifest) -> FetchBase | None:
+    """Return the task that fetches the base of another agent's replay, or None if that is not worth a try."""
+    # A generation's start is no stored snapshot. It has the digest of its source, which is then the newest one.
+    stored = s.observed.manifest
+    if not isinstance(stored, Manifest) or stored.sha256 != base.sha256:
+        return None
+    if archived_snapshot.find(stored.name, known_or(s.observed.snapshots, ())) is not None:
+        return None
+
+    # A disk with data needs its room for a rescue, and would keep the file if the quorum returned. A snapshot that is
+    # fetched already (`seeds`) is patched in place of the base.
+    if s.holds_data or s.disk.seeds:
+        return None
+
+    # The task always counts as a success, so it would hide a series of failures from the alerts.
+    if s.memory.tasks.failures:
+        return None
+
+    # Try once for each base, and beside no other task.
+    task = FetchBase(stored)
+    work = s.observed.work
+    return task if isinstance(work, NoTask) or (isinstance(work, TaskEnded) and work.task != task) else None
 
 
 def _is_still_to_replay(s: Situation, reach: Reach) -> bool:

@@ -3,7 +3,7 @@
 A rule starts a task with the action `BeginTask`. Later rounds observe its `TaskState`. These values only describe the
 tasks; `agent.tasks` carries them out.
 
-- One task runs at a time. A restore test is the exception: another task may run beside it.
+- One task runs at a time. A restore test and `FetchBase` are the exceptions: another task may begin beside them.
 - A task never writes to etcd's data directory or the identity file. It only reads, writes below `scratch/`, writes
   snapshots to the bucket, and makes slow calls to etcd. In a defragmentation, etcd itself rewrites its database.
 - A separate action installs what a task has prepared, and the rules choose that action from new facts. So an agent may
@@ -70,6 +70,16 @@ class FetchSource:
 
 
 @dataclass(frozen=True, slots=True)
+class FetchBase:
+    """Download the snapshot on which another agent replays, so that `FetchSource` writes only the result's changes.
+
+    It verifies nothing and never fails. It ends early when another task takes its file over, or deletes that.
+    """
+
+    manifest: Manifest
+
+
+@dataclass(frozen=True, slots=True)
 class DropLeases:
     """Store a fetched snapshot again without its leases that have no keys. Store nothing if it has none."""
 
@@ -113,6 +123,7 @@ Task = (
     | PrepareRescue
     | ReplayArchive
     | FetchSource
+    | FetchBase
     | DropLeases
     | RestoreSource
     | RestoreTest
@@ -159,5 +170,5 @@ TaskState = NoTask | TaskRunning | TaskEnded
 
 
 def blocking_task(work: TaskState) -> TaskRunning | None:
-    """Return the running task that must end before another starts. A restore test never blocks another task."""
-    return work if isinstance(work, TaskRunning) and not isinstance(work.task, RestoreTest) else None
+    """Return the running task that must end before another starts. No task waits for one that can be spared."""
+    return work if isinstance(work, TaskRunning) and not isinstance(work.task, RestoreTest | FetchBase) else None

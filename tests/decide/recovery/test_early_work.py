@@ -6,7 +6,7 @@ from agent.model.aws.archived_objects import Archived
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import LeaderView
 from agent.model.decision.actions import BeginTask, Wait
-from agent.model.decision.tasks import FetchSource, ReplayArchive, TaskRunning
+from agent.model.decision.tasks import FetchBase, FetchSource, ReplayArchive, TaskRunning
 from tests.kit.examples.cluster import (
     NOW,
     POSITION,
@@ -57,6 +57,11 @@ def test_the_replay_begins_during_the_grace_period() -> None:
     assert (example.rule, example.action) == ("replay-early", BeginTask(REPLAY))
 
 
+def test_the_others_fetch_its_base_meanwhile() -> None:
+    example = within_the_grace(E)
+    assert (example.rule, example.action) == ("replay-early", BeginTask(FetchBase(manifest())))
+
+
 SURVIVOR = a_lost_three(A).seeing(reports=fresh(data_report(A, B, C)))
 """D and E boot."""
 IDLE = manifest(raft_term=POSITION.last_term, raft_index=POSITION.last_index)
@@ -92,7 +97,8 @@ def test_the_snapshot_is_fetched_while_the_proof_waits_for(example: Example) -> 
         proven_loss=proven_loss(NOW)
     ),
     a_silent_member_may_return=SURVIVOR.seeing(fleet=fleet(*map(instance, (A, B, C)))),
-    another_agent_replays=within_the_grace(E),
+    another_agent_replays=within_the_grace(E).seeing(work=task_ended(FetchBase(manifest()))),
+    another_agent_will_replay=with_a(InstanceState.SHUTTING_DOWN, within_the_grace(E)),
     a_booting_instance_will_replay=while_d_boots(within_the_grace(E)),
     a_leader_is_seen=within_the_grace(sight=LeaderView.LEADER),
     a_member_may_be_alive=with_a(InstanceState.RUNNING, within_the_grace()),

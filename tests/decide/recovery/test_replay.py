@@ -11,7 +11,15 @@ from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, ListedChunk,
 from agent.model.bucket.snapshot import Manifest, Rescued
 from agent.model.decision.actions import AlertOperator, CreateGeneration
 from agent.model.decision.reasons import Blocker, Reason
-from agent.model.decision.tasks import FetchSource, ReplayArchive, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
+from agent.model.decision.tasks import (
+    FetchBase,
+    FetchSource,
+    ReplayArchive,
+    RescueLog,
+    TakeSnapshot,
+    TaskEnded,
+    TaskRunning,
+)
 from agent.model.etcd.members import LogEnd, LogPosition
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
@@ -57,6 +65,9 @@ from tests.kit.examples.recovery import excluded
 REPLAY = ReplayArchive(LAST, snapshot_name())
 DAMAGED = Unknown(UnknownReason.FAILED, "entry 851 is not in the archive")
 UNUSED_ARCHIVE = "cannot confirm that the log archive has no more than the source"
+
+BASE_FETCHED = task_ended(FetchBase(manifest()))
+SECOND = lost_with_archive(E).seeing(work=BASE_FETCHED)  # it is D's turn
 
 
 def with_newest(example: Example, newest: Manifest) -> Example:
@@ -142,7 +153,7 @@ def test_the_archive_wins_over_an_uncommitted_branch_of_a_later_term() -> None:
     branch = LogPosition(8, 996, 990, ends=(LogEnd(7, 995), LogEnd(8, 996)))
     reported = fresh(data_report(A, B, C, position=branch), empty_report(D), empty_report(E))
     example = a_lost_three(D).seeing(reports=reported, log_archive=ending_with(LAST))
-    assert_waits(example, Blocker.RESCUE, "the turn of i-a to replay it")
+    assert_waits(example.seeing(work=BASE_FETCHED), Blocker.RESCUE, "the turn of i-a to replay it")
 
 
 class TestWithASurvivor:
@@ -168,24 +179,58 @@ class TestWithASurvivor:
         assert (evidence["stopped"], "replayed_until" in evidence) == ("damaged", False)
 
 
+def test_an_agent_fetches_the_base_of_anothers_replay() -> None:
+    assert task_of(lost_with_archive(E)) == FetchBase(manifest())
+    of_an_older_base = task_ended(FetchBase(manifest(snapshot_name(700))))
+    assert task_of(SECOND.seeing(work=of_an_older_base)) == FetchBase(manifest())
+
+
+@for_each(
+    it_was_tried=SECOND,
+    it_is_under_way=SECOND.seeing(work=TaskRunning(FetchBase(manifest()), NOW)),
+    a_snapshot_is_fetched=lost_with_archive(E).seeing(disk=fetched(manifest(sha256="0" * 64))),
+    a_task_has_failed=lost_with_archive(E).remembering(failures=1),
+    the_disk_has_data=a_lost_three(A).seeing(
+        log_archive=ending_with(header(series=replace(SERIES, etcd_version="3.6.1"))),
+        reports=fresh(data_report(A, B, C), empty_report(D), empty_report(E, etcd_version="3.6.1")),
+    ),
+    s3_has_archived_it=lost_with_archive(E).seeing(
+        snapshots=(
+            a_snapshot(snapshot_name(700, minutes_ago=60)),
+            replace(a_snapshot(), archived=(Archived("acme", snapshot_name().data_key, "GLACIER"),)),
+        )
+    ),
+)
+def test_no_base_is_fetched(example: Example) -> None:
+    assert_waits(example, Blocker.RESCUE, "the turn of")
+
+
+def test_no_task_waits_for_the_base() -> None:
+    fetching = SECOND.seeing(work=TaskRunning(FetchBase(manifest()), NOW))
+    assert task_of(with_newest(fetching, replay_of(LAST))) == FetchSource(replay_of(LAST))
+    assert task_of(fetching.remembering(proven_loss=proven_loss(NOW - 2 * TURN))) == REPLAY
+
+
 class TestTurns:
     def test_the_next_agent_begins_if_no_snapshot_appears(self) -> None:
-        assert_waits(lost_with_archive(E), Blocker.RESCUE, f"the turn of {D}")
-        late = lost_with_archive(E).remembering(proven_loss=proven_loss(NOW - 2 * TURN))
+        assert_waits(SECOND, Blocker.RESCUE, f"the turn of {D}")
+        late = SECOND.remembering(proven_loss=proven_loss(NOW - 2 * TURN))
         assert task_of(late) == REPLAY
         assert_waits(late.remembering(proven_loss=proven_loss(NOW - TURN / 2)), Blocker.RESCUE)
         assert_waits(late.remembering(proven_loss=None), Blocker.RESCUE)
-        assert_waits(late.seeing(manifest=manifest(size_bytes=10**9)), Blocker.RESCUE)
+        large = manifest(size_bytes=10**9)
+        assert task_of(late.seeing(manifest=large)) == FetchBase(large)
 
     def test_a_turn_grows_with_the_log(self) -> None:
         long = lost_with_archive(E, header(1_000_000)).remembering(proven_loss=proven_loss(NOW - 10 * TURN))
-        assert_waits(long, Blocker.RESCUE, f"the turn of {D}")
+        assert_waits(long.seeing(work=BASE_FETCHED), Blocker.RESCUE, f"the turn of {D}")
         assert isinstance(task_of(long.remembering(proven_loss=proven_loss(NOW - 12 * TURN))), ReplayArchive)
 
     def test_an_older_etcd_has_no_turn(self) -> None:
         newer = header(series=replace(SERIES, etcd_version="3.6.1"))
         reports = fresh(empty_report(D), empty_report(E, etcd_version="3.6.1"))
-        assert_waits(lost_with_archive(D, newer).seeing(reports=reports), Blocker.RESCUE, f"the turn of {E}")
+        older = lost_with_archive(D, newer).seeing(reports=reports, work=BASE_FETCHED)
+        assert_waits(older, Blocker.RESCUE, f"the turn of {E}")
         assert task_of(lost_with_archive(E, newer).seeing(reports=reports, etcd_version="3.6.1")) == ReplayArchive(
             newer, snapshot_name()
         )

@@ -7,14 +7,15 @@ from agent.model.bucket.catalogue import replay_base, start_of
 from agent.model.bucket.generation import ADOPTED, REWRITTEN, Cause
 from agent.model.bucket.snapshot import Manifest, Replayed
 from agent.model.decision.actions import AlertOperator, CreateGeneration
-from agent.model.decision.reasons import Reason
-from agent.model.decision.tasks import ReplayArchive
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import FetchBase, ReplayArchive
 from agent.model.known import Unknown, UnknownReason
 from tests.kit.examples.cluster import (
     NOW,
     A,
     B,
     C,
+    E,
     Example,
     a_snapshot,
     all_terminated,
@@ -25,7 +26,7 @@ from tests.kit.examples.cluster import (
     snapshot_name,
     task_ended,
 )
-from tests.kit.examples.decisions import next_of, task_of
+from tests.kit.examples.decisions import assert_waits, next_of, task_of
 from tests.kit.examples.log_archive import SERIES, ending_with, header, replay_of
 from tests.kit.examples.next_generation import fetched
 
@@ -80,6 +81,12 @@ def test_only_a_series_from_the_very_first_entry_continues_the_start() -> None:
 def test_the_archive_is_replayed_on_the_start() -> None:
     assert task_of(FIRST) == ReplayArchive(FROM_EMPTY, start_of(EMPTY, ()).name)
     assert task_of(LATER) == ReplayArchive(FROM_SOURCE, start_of(RESTORED, LISTED).name)
+
+
+def test_the_others_fetch_the_source_of_the_start_if_it_has_one() -> None:
+    second = all_terminated(E).observed
+    assert task_of(LATER.seeing(me=second.me, disk=second.disk)) == FetchBase(SOURCE)
+    assert_waits(FIRST.seeing(me=second.me), Blocker.RESCUE, "the turn of")
 
 
 def test_a_record_from_a_fast_clock_does_not_make_the_archive_look_undone() -> None:

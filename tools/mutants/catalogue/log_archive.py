@@ -1,6 +1,6 @@
 """The log archive: shipping, replaying, its part in a recovery, and expiry."""
 
-from tools.mutants.mutant import Mutant, always, never, replaces, returns, sets
+from tools.mutants.mutant import Mutant, always, never, replaces, returns, sets, skips
 
 EDGES = "tests/simulation/test_archive_edges.py"
 REPLAYING, SHIPPING = "tests/decide/recovery/test_replay.py", "tests/decide/upkeep/test_shipping.py"
@@ -26,6 +26,66 @@ MUTANTS = (
         "The download begins only when the last instance has booted, and the cluster is down for longer.",
         "test_the_snapshot_is_fetched_while_the_last_instance_boots",
         returns("fetch_early", "None"),
+    ),
+    Mutant(
+        "no-base-is-fetched",
+        "The other members write the whole database after the replay, and the cluster is down for longer.",
+        "test_the_others_fetch_the_base_during_the_replay",
+        returns("_fetch_of_base", "None"),
+    ),
+    Mutant(
+        "a-recovery-waits-for-the-base",
+        "A slow download of the base delays that of the replay's result.",
+        "test_no_task_waits_for_the_base",
+        replaces("blocking_task", "RestoreTest | FetchBase", "RestoreTest"),
+    ),
+    Mutant(
+        "a-member-with-data-fetches-the-base",
+        "The base takes a rescue's room, and stays on the disk if the quorum returns.",
+        "test_no_base_is_fetched",
+        replaces("_fetch_of_base", "s.holds_data", "False"),
+    ),
+    Mutant(
+        "a-base-is-trusted",
+        "A source snapshot keeps blocks of its base that the replay has changed.",
+        "test_only_the_blocks_that_differ_are_written",
+        replaces("Overwriter.write", "old[block] == piece[block]", "True"),
+    ),
+    Mutant(
+        "a-longer-base-keeps-its-end",
+        "A source snapshot has bytes that its digest does not cover.",
+        "test_any_base_gives_the_same_file",
+        skips("atomic_file", "file.truncate"),
+    ),
+    Mutant(
+        "a-download-has-its-name-at-once",
+        "After a kill, a half patched file counts as verified, and etcd starts on it.",
+        "test_a_kill_at_any_step_leaves_no_partial_file_for_etcd",
+        returns("partial_of", "path"),
+    ),
+    Mutant(
+        "a-base-is-written-after-its-takeover",
+        "A late write of the base's download changes a verified source snapshot.",
+        "test_a_write_that_has_opened_the_file_before_the_takeover_changes_nothing",
+        never("BaseFile.write", "samestat"),
+    ),
+    Mutant(
+        "a-takeover-does-not-await-the-last-write",
+        "The base's download changes a block that the result's download has just compared.",
+        "test_a_takeover_waits_for_the_write_that_is_under_way",
+        skips("DataRoot.reuse_for_download", "await_last_write"),
+    ),
+    Mutant(
+        "a-base-outlasts-a-failed-write",
+        "A source snapshot keeps blocks that never reached the disk.",
+        "test_a_failed_write_leaves_no_bytes_to_keep",
+        skips("BaseFile.write", "file.truncate"),
+    ),
+    Mutant(
+        "a-linked-file-is-patched",
+        "A download changes a snapshot that an operator has saved by a hard link.",
+        "test_a_file_with_another_name_is_not_reused",
+        replaces("_reusable_bytes", "status.st_nlink == 1", "True"),
     ),
     Mutant(
         "a-recovery-ignores-the-archive",

@@ -271,7 +271,7 @@ class SimTaskRunner(Fake):
         assert self.steps is not None
         task, since = self.work.task, self.work.since
         try:
-            self._inject_fault()
+            self._inject_fault(task)
             self.due = self.sim.now + timedelta(seconds=next(self.steps))
         except StopIteration as done:
             self._end(tasks.TaskEnded(task, since, self._now(), manifest=done.value))
@@ -283,10 +283,11 @@ class SimTaskRunner(Fake):
         what = f"fails: {ended.trouble}" if ended.trouble is not None else "is done"
         self.sim.tell(f"{self.agent.name}'s {external_name(ended.task)} {what}")
 
-    def _inject_fault(self) -> None:
+    def _inject_fault(self, task: tasks.Task) -> None:
         faults = self.agent.faults
         faults.count_down("die_at_step")
-        if faults.tasks_fail and self.sim.random.random() < faults.tasks_fail:
+        can_fail = not isinstance(task, tasks.FetchBase)
+        if can_fail and faults.tasks_fail and self.sim.random.random() < faults.tasks_fail:
             raise Unavailable(UnknownReason.TIMEOUT, "the task was interrupted")
 
     def _now(self) -> datetime:
@@ -320,6 +321,8 @@ class SimTaskRunner(Fake):
                 return self._replay(end)
             case tasks.FetchSource(manifest=manifest):
                 return self._fetch(manifest)
+            case tasks.FetchBase(manifest=manifest):
+                return self._fetch_base(manifest)
             case tasks.DropLeases():
                 return self._drop_leases(task)
             case tasks.RestoreSource():
@@ -528,6 +531,13 @@ class SimTaskRunner(Fake):
         self.machine.write_to_disk()
         self.machine.seeds = {found}
         return manifest
+
+    def _fetch_base(self, manifest: Manifest) -> Steps:
+        """Do what `Tasks._fetch_base` does. No rule sees its file, so only its requests and its time are simulated."""
+        with suppress(CallError):
+            self._get(manifest.name.data_key)
+            yield self._pause()
+        return None
 
     def _drop_leases(self, task: tasks.DropLeases) -> Steps:
         """Do what `store_without_keyless_leases` does. A simulated entry has no lease, so only the digest changes."""
