@@ -1,12 +1,13 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
     python -m tools.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [listing] [idle]
-                          [give-back] [past] [losing] [latency] [restore-test] [outages]
+                          [give-back] [past] [losing] [latency] [restore-test] [outages] [total-loss]
     BENCH_ROUNDS=10 BENCH_IDLE_S=300 BENCH_SIZES_MB=100,1000  how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000 BENCH_MOVING_ROUNDS=5            `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
     BENCH_RECOVERY_MB=200,2000 BENCH_RECOVERY_ROUNDS=1        `recovering`: the sizes, and the rounds at each
     BENCH_RECOVERY_KINDS=two,all                              `recovering`: what is lost; there is also `replay`
+    BENCH_TOTAL_LOSS_MB=2000,8000 BENCH_TOTAL_LOSS_ROUNDS=3,1 `total-loss`: the sizes, and the rounds at each
     BENCH_SHIPPING_S=20                                       `archive`: how long each load lasts
     BENCH_LOG_CHUNKS=300 BENCH_LOG_MB=100 BENCH_LOG_ROUNDS=1  `archive`: the log, the database below it, and rounds
     BENCH_PAST_HOURS=122,1220 BENCH_PAST_MB=500               `past`: the log archives' lengths, and the large snapshot
@@ -47,6 +48,7 @@ from tools.bench import (
     restore_testing,
     shipping,
     snapshotting,
+    total_loss,
 )
 from tools.bench.report import Table, document_of, write_section
 
@@ -60,6 +62,8 @@ def main() -> int:
     recovering_mb = [int(size) for size in os.environ.get("BENCH_RECOVERY_MB", "200,2000").split(",")]
     recovering_rounds = int(os.environ.get("BENCH_RECOVERY_ROUNDS", "1"))
     losses = os.environ.get("BENCH_RECOVERY_KINDS", "two,all").split(",")
+    total_loss_mb = map(int, os.environ.get("BENCH_TOTAL_LOSS_MB", "2000,8000").split(","))
+    total_loss_rounds = map(int, os.environ.get("BENCH_TOTAL_LOSS_ROUNDS", "3,1").split(","))
     moving_mb = [int(size) for size in os.environ.get("BENCH_MOVING_MB", "100,1000").split(",")]
     peer = os.environ.get("BENCH_PEER")
     shipping_s = float(os.environ.get("BENCH_SHIPPING_S", "20"))
@@ -74,6 +78,7 @@ def main() -> int:
         "moving": lambda: moving.measure(etcd, int(os.environ.get("BENCH_MOVING_ROUNDS", "5")), moving_mb),
         "snapshotting": lambda: snapshotting.measure(etcd, rounds, int(os.environ.get("BENCH_SNAPSHOT_MB", "1000"))),
         "recovering": lambda: recovering.measure(etcd, recovering_rounds, *recovering_mb, kinds=losses),
+        "total-loss": lambda: total_loss.measure(etcd, dict(zip(total_loss_mb, total_loss_rounds, strict=True))),
         "archive": lambda: (
             shipping.measure(etcd, shipping_s),
             replaying.measure(etcd, log_rounds, log_chunks, log_mb),

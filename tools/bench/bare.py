@@ -29,13 +29,13 @@ def three(binary: Path, folder: Path, **environment: str) -> Iterator[Cluster]:
         yield cluster
 
 
-def first_write(addresses: list[str], within_s: float = 120.0) -> float:
+def first_write(addresses: list[str], within_s: float = 120.0, tls: members.ClientTls | None = None) -> float:
     """Wait until some member acknowledges a write; returns the moment (monotonic seconds)."""
     deadline, moments = time.monotonic() + within_s, list[float]()
 
     def write(address: str) -> None:
         while not moments and time.monotonic() < deadline:
-            if members.put(address, "bench", "first", 1.0) is not None:
+            if members.put(address, "bench", "first", 1.0, tls) is not None:
                 moments.append(time.monotonic())
             time.sleep(0.02)
 
@@ -43,6 +43,15 @@ def first_write(addresses: list[str], within_s: float = 120.0) -> float:
         list(pool.map(write, addresses))
     assert moments, f"no write was acknowledged within {within_s:g} s"
     return min(moments)
+
+
+def channel(address: str, tls: members.ClientTls | None = None) -> grpc.Channel:
+    """Return a gRPC channel to a member's client port."""
+    target, options = f"{address}:2379", [("grpc.enable_http_proxy", 0)]
+    if tls is None:
+        return grpc.insecure_channel(target, options)
+    credentials = grpc.ssl_channel_credentials(*(each.read_bytes() for each in (tls.ca, tls.key, tls.cert)))
+    return grpc.secure_channel(target, credentials, options)
 
 
 def random_value() -> bytes:
@@ -63,8 +72,8 @@ def put(key: bytes, value: bytes) -> bytes:
 def transact(address: str, operations: Iterable[bytes], per_transaction: int, in_flight: int) -> None:
     """Send encoded `RequestOp` messages in transactions. etcd's JSON gateway is too slow for a gigabyte."""
     fields = (encode_bytes(2, each) for each in operations)
-    with grpc.insecure_channel(f"{address}:2379", [("grpc.enable_http_proxy", 0)]) as channel:
-        txn = channel.unary_unary("/etcdserverpb.KV/Txn")
+    with channel(address) as opened:
+        txn = opened.unary_unary("/etcdserverpb.KV/Txn")
         calls = deque()
         while request := b"".join(islice(fields, per_transaction)):
             calls.append(txn.future(request, PATIENCE_S))

@@ -25,7 +25,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from agent.etcd.library import grpc
 from agent.etcd.protobuf_fields import encode_bytes
 from agent.model.bucket.snapshot import MANIFEST
 from agent.model.policy import Policy
@@ -140,24 +139,31 @@ def _sides(etcd: EtcdVersion, size_mb: int) -> Iterator[Sides]:
 
 
 def _load(bench: Bench, keys: int) -> int:
-    """Store a backup with so many keys, and return their checksum. One etcd without syncs is the cheapest way."""
-    flags = {"ETCD_UNSAFE_NO_FSYNC": "true", "ETCD_QUOTA_BACKEND_BYTES": str(QUOTA_BYTES)}
-    with tempfile.TemporaryDirectory(dir=bench.folder) as name, running(bench.etcd.etcd, Path(name), 1, **flags) as one:
+    """Store a backup with so many keys, and return their checksum."""
+    with loaded(bench.etcd, bench.folder, keys) as server:
+        save_by_hand(bench, server.client_url).unlink()
+        return _checksum(server.address, keys)
+
+
+@contextlib.contextmanager
+def loaded(etcd: EtcdVersion, folder: Path, keys: int) -> Iterator[Server]:
+    """Run an etcd with so many keys. One without syncs is the cheapest way."""
+    flags = {"ETCD_UNSAFE_NO_FSYNC": "true", "ETCD_QUOTA_BACKEND_BYTES": str(QUOTA_BYTES + keys * KEY_BYTES)}
+    with tempfile.TemporaryDirectory(dir=folder) as name, running(etcd.etcd, Path(name), 1, **flags) as one:
         (server,) = one.servers
         puts = (bare.put(_key(number), values.document()) for number in range(keys))
         bare.transact(server.address, puts, bare.PUTS_PER_TXN, in_flight=2)
-        save_by_hand(bench, server.client_url).unlink()
-        return _checksum(server.address, keys)
+        yield server
 
 
 def _key(number: int) -> bytes:
     return b"fill/%012d" % number
 
 
-def _checksum(address: str, keys: int) -> int:
+def _checksum(address: str, keys: int, tls: members.ClientTls | None = None) -> int:
     """Return a CRC of the member's answers for all loaded keys. Each begins with a header, which is left out."""
     checksum = 0
-    with grpc.insecure_channel(f"{address}:2379", [("grpc.enable_http_proxy", 0)]) as channel:
+    with bare.channel(address, tls) as channel:
         read = channel.unary_unary("/etcdserverpb.KV/Range")
         for first in range(0, keys, KEYS_PER_READ):
             span = encode_bytes(1, _key(first)) + encode_bytes(2, _key(first + KEYS_PER_READ))
