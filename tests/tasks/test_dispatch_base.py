@@ -134,7 +134,7 @@ def test_the_result_does_not_wait_for_a_base_that_hangs(replayed):
         hangs.set()
         assert go_on.wait(120)
 
-    def run(task, on_bytes):
+    def run(task, on_bytes, _watch):
         if isinstance(task, FetchSource):
             return replayed.rig.tasks.run(task, on_bytes)
         replayed.rig.tasks.run(task, hang)

@@ -73,7 +73,7 @@ class FetchSource:
 class FetchBase:
     """Download the snapshot on which another agent replays, so that `FetchSource` writes only the result's changes.
 
-    It verifies nothing and never fails. It ends early when another task takes its file over, or deletes that.
+    It never fails, and its file never counts as verified. It ends early when that file is taken over or deleted.
     """
 
     manifest: Manifest

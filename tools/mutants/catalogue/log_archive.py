@@ -58,6 +58,12 @@ MUTANTS = (
         skips("atomic_file", "file.truncate"),
     ),
     Mutant(
+        "a-patched-file-is-not-synced",
+        "A source snapshot counts as verified, although the blocks that it kept have not reached the disk.",
+        "test_a_patched_file_is_synced_before_it_gets_its_name",
+        replaces("atomic_file", "durable_files.syncing_meanwhile(partial)", "nullcontext()"),
+    ),
+    Mutant(
         "a-download-has-its-name-at-once",
         "After a kill, a half patched file counts as verified, and etcd starts on it.",
         "test_a_kill_at_any_step_leaves_no_partial_file_for_etcd",
