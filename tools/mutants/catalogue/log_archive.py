@@ -73,7 +73,7 @@ MUTANTS = (
         "a-base-is-written-after-its-takeover",
         "A late write of the base's download changes a verified source snapshot.",
         "test_a_write_that_has_opened_the_file_before_the_takeover_changes_nothing",
-        never("BaseFile.write", "samestat"),
+        skips("BaseFile.write", "FileNotFoundError"),
     ),
     Mutant(
         "a-takeover-does-not-await-the-last-write",
