@@ -471,6 +471,7 @@ class _Test:
             index = min(index, bolt.read(self._copy).consistent_index)
         if not is_newest and (limit := limit_for_old_snapshot(archive.chunks, manifest, own_end)) < index:
             self._leaves_out_entries = True
+            self.is_complete = False  # an earlier failure may lie in the entries that it leaves out
             index = limit
 
         return last if index == own_end.end.index else replace(own_end, end=LogEnd(own_end.end.term, index))

@@ -9,6 +9,7 @@ them, unless the log archive has a gap between B and C.
 """
 
 import sys
+from collections import defaultdict
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
 from dataclasses import dataclass
@@ -68,9 +69,8 @@ class Scan:
         self._time: datetime | None = None  # what follows this time in that stretch is done; None: nothing is
         self._chunk: ChunkHeader | None = None  # the last one that is done
         self.skipped: Period | None = None
-        self._gaps: list[datetime | None] = []  # the times that begin and end the gaps which were passed
-        self._undone: list[datetime | None] = []  # likewise, for the stretches of which `recover` undid writes
-        self._before_gap: Place | None = None  # the last state before the oldest of those gaps
+        self._left_out = defaultdict[Why, list[datetime | None]](list)  # the times that begin and end such periods
+        self._before_gap: Place | None = None  # the last state before the oldest gap that was passed
         self._steps = self._go_back()
         self._skip_to(positions.stop - 1)
 
@@ -88,15 +88,22 @@ class Scan:
                 yield Candidate(step, self._before_gap or step)
 
     def is_cut_off(self, place: Place, trouble: CallError) -> bool:
-        """Return whether a candidate could not be opened because an entry before it is lost, which is only a gap.
+        """Return whether a candidate could not be opened because an entry before it is lost, and note that as a gap.
 
-        The scan has not got to that gap yet. It will, and then offers the states before it.
+        No replay gets beyond a lost entry, so the gap lasts up to the candidate. The scan offers the states before it.
         """
         entry = place.entry
         if entry is None or not isinstance(trouble, Refused) or trouble.unknown.why is not UnknownReason.FAILED:
             return False
+
+        reached_at = place.stretch.base.name.taken_at
         with closing(place.stretch.entries(self._past.chunks)) as entries:
-            return all(index != entry for index, _, _ in entries)
+            for index, _, chunk in entries:
+                if index == entry:
+                    return False
+                reached_at = chunk.at
+        self._left_out[Why.GAP] += (reached_at, self._time)
+        return True
 
     # ---- what is left ------------------------------------------------------------------------------------------------
 
@@ -121,8 +128,8 @@ class Scan:
 
     def out_of_reach(self) -> list[Unsearched]:
         """Return what no search can cover, or may offer, as far as the scan has seen it."""
-        passed = ((self._gaps, Why.GAP), (self._undone, Why.UNDONE))
-        return [*(Unsearched(Period.around(times), why) for times, why in passed if times), *self._past.rolled_back]
+        passed = (Unsearched(Period.around(self._left_out[why]), why) for why in Why if why in self._left_out)
+        return [*passed, *self._past.rolled_back]
 
     def end_with(self, position: int) -> None:
         """End the scan after this `remaining` stretch. Its snapshot is then the last candidate."""
@@ -177,7 +184,7 @@ class Scan:
         name, *later = self._stretches.names[self._position : self._position + 2]
         is_whole = any(each.generation == name.generation and self._not_undone.has(each) for each in later)
         if name.generation in self._not_undone.ends and not is_whole:
-            self._undone += (name.taken_at, self._stretches.ends_at(self._position))
+            self._left_out[Why.UNDONE] += (name.taken_at, self._stretches.ends_at(self._position))
 
     def _scan(self, stretch: Stretch) -> Generator[Place | ChunkHeader]:
         """Do what `_go_back` does, for the entries of one stretch.
@@ -200,7 +207,7 @@ class Scan:
                 for index, entry in entries:
                     if index != expected:
                         yield from next_snapshot
-                        self._note_gap(Place(stretch, index), chunk.at, is_at_the_end=expected == stretch.joins_at)
+                        self._note_gap(Place(stretch, index), chunk, is_at_the_end=expected == stretch.joins_at)
                         is_shown = False
                     expected = index - 1
                     self._time = chunk.at
@@ -219,22 +226,40 @@ class Scan:
 
         if expected is None or expected > stretch.base.raft_index:
             yield from next_snapshot
-            self._note_gap(Place(stretch), name.taken_at, is_at_the_end=expected == stretch.joins_at)
+            self._note_gap(Place(stretch), None, is_at_the_end=expected == stretch.joins_at)
 
     def _may_be_in_scope(self, chunk: ChunkHeader, index: int) -> bool:
         # An entry raises the revision by at most one, and a header's revision is a lower bound.
         least_revision = chunk.revision - (chunk.end.index - index)
         return least_revision <= self._scope.revisions(chunk.generation)
 
-    def _note_gap(self, before: Place, since: datetime, *, is_at_the_end: bool) -> None:
-        """Note that the entries after this state were not read. `is_at_the_end`: nor were any later in its stretch."""
-        self._before_gap = before
-        if not is_at_the_end or self._lacks_its_end(before.stretch):
-            self._gaps += (since, self._time)
+    def _note_gap(self, before: Place, chunk: ChunkHeader | None, *, is_at_the_end: bool) -> None:
+        """Note that the entries after this state were not read. `is_at_the_end`: nor were any later in its stretch.
 
-    def _lacks_its_end(self, stretch: Stretch) -> bool:
-        """Return whether writes in scope may be missing, if the stretch's entries do not lead to the next snapshot."""
+        `chunk` has the state's last entry. None: the state is the stretch's snapshot.
+        """
+        self._before_gap = before
+        name = before.stretch.base.name
+        since, revision = (name.taken_at, name.revision) if chunk is None else (chunk.at, chunk.revision)
+        why = self._why_left_out_after(before.stretch, revision) if is_at_the_end else Why.GAP
+        if why is not None:
+            self._left_out[why] += (since, self._time)
+
+    def _why_left_out_after(self, stretch: Stretch, revision: int) -> Why | None:
+        """Return why writes in scope may be missing after this revision, where the stretch's entries end, or None."""
+        generation = stretch.base.name.generation
+        # The next snapshot's history may have narrowed the scope. What lies before its compaction is still in it.
+        is_in_scope = revision < self._scope.revisions(generation)
+        if is_in_scope and generation in self._stretches.unread:
+            return Why.UNREAD
         if stretch.following is not None:
-            return self._scope.has(stretch.following.name)
+            return Why.GAP if is_in_scope else None
+
+        # The next generation's stretches begin only with its oldest snapshot, and it may have none yet.
+        head = self._past.snapshots.head
+        if head is not None and generation < head.generation:
+            is_noted = generation in self._not_undone.ends  # by `_note_undone`
+            return Why.RECOVERY if self._scope.has_any_of(head.generation) and not is_noted else None
+
         # A generation's archive ends with its last write. But without an archive, the newest writes are unknown.
-        return stretch.end is None and self._stretches.ends_at(self._position) is None
+        return Why.GAP if is_in_scope and stretch.end is None else None

@@ -333,7 +333,7 @@ def _require_certainty(found: Found, *, may_be_abandoned: bool) -> None:
         why = f"the cluster may have abandoned {state}: see the warning above"
     elif found.skipped is not None:
         console.say(*found.notes)
-        why = f"a later namespace than that in {state} may have existed: the command above searches for one"
+        why = f"a later namespace than that in {state} may have existed: see above what was not searched"
     else:
         return
     raise NothingChanged(f"{why}. If you want that state, pass {found.copy.option(found.revision)}")

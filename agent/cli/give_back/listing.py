@@ -103,8 +103,8 @@ def list_deletions(
         "Nothing was changed. If your deletion is not listed, name a time before it, as in --from 2h.",
         f"If it has just happened, run {advised('snapshot', 'take')}, and then this command again.",
     )
-    if listing.failure:
-        raise Refused(f"the list may be incomplete: {listing.failure}")
+    if failure := listing.failure or next(iter(past.stretches.unread.values()), None):
+        raise Refused(f"the list may be incomplete: {failure}")
 
 
 class _Listing:
@@ -168,8 +168,9 @@ class _Listing:
             console.say(f"Not shown: {counted(len(deletions) - len(shown), 'deletion')} of no more keys than these.")
 
     def unsearched(self) -> list[Unsearched]:
-        periods = filter(None, (self.scan.skipped, self._failed_from or self.scan.rest()))
-        left = (Unsearched(period, Why.LIMIT, self._command(period.options)) for period in periods)
+        rest = (self.scan.rest(), Why.LIMIT) if self._failed_from is None else (self._failed_from, Why.UNREAD)
+        periods = ((self.scan.skipped, Why.LIMIT), rest)
+        left = (Unsearched(period, why, self._command(period.options)) for period, why in periods if period)
         return [*self.scan.out_of_reach(), *left]
 
 

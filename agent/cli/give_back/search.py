@@ -220,6 +220,7 @@ class _Search:
         parts = [] if scan is None else scan.out_of_reach()
         skipped = None if scan is None or scan.skipped is None else self._unsearched(scan.skipped, Why.SKIPPED)
         parts += filter(None, [skipped])
+        skipped = skipped or next((part for part in parts if part.why is Why.UNREAD), None)
         if isinstance(shown, Encrypted):
             console.say(*report(parts))
             raise advice.deletion_is_hidden(namespace, shown)

@@ -133,6 +133,7 @@ class Stretches:
         self._store = store
         self._manifests = manifests
         self._warn = warn
+        self.unread: dict[GenerationNumber, CallError] = {}  # why a generation's log archive could not be read
         self._pages_read: set[int] = set()
         self._archives: dict[GenerationNumber, ArchiveMap] = {}  # each generation has a log archive of its own
 
@@ -153,6 +154,7 @@ class Stretches:
             # Without the log archive, the snapshots can still be searched. Each is then a stretch without entries.
             self._warn(f"warning: the log archive may have a newer state, but cannot be read: {trouble}")
             self._archives[generation] = ArchiveMap(())
+            self.unread[generation] = trouble
             return Stretch(base, following=following)
 
     def manifest(self, position: int) -> Manifest | None:

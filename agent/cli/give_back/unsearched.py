@@ -47,7 +47,9 @@ class Why(StrEnum):
     LIMIT = "limit"  # the search had ended before
     SKIPPED = "skipped"  # it lies after the namespace that was found, and the snapshots suggested no other
     EARLIER = "earlier"  # it lies before the namespace that was found
+    UNREAD = "unread"
     GAP = "gap"
+    RECOVERY = "recovery"
     ROLLBACK = "rollback"
     UNDONE = "undone"
 
@@ -57,6 +59,8 @@ ADVICE = frozendict(
         Why.LIMIT: "To search that too, which takes minutes for each day of writes:",
         Why.SKIPPED: "A LATER NAMESPACE of that name may have come and gone in that time. To rule that out:",
         Why.EARLIER: "If an earlier namespace of that name was deleted too, and you want that one:",
+        Why.UNREAD: "A backup of that time could not be read. Mend that, and search again.",
+        Why.RECOVERY: "A generation began then. For a state from before its oldest snapshot, pass --at with a time.",
         Why.GAP: "The log archive lacks writes of that time. Only the snapshots' own history was searched for those.",
         Why.ROLLBACK: "All disks were rolled back. To use such a backup, pass --from with a time or a snapshot.",
         Why.UNDONE: "`recover` undid writes of that time. To use such a state, name it with --at or --from.",

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import redirect_stderr, redirect_stdout, suppress
 from dataclasses import replace
 from datetime import datetime
+from typing import NoReturn
 
 import pytest
 from hypothesis import given
@@ -21,7 +22,8 @@ from agent.cli.give_back.unsearched import Period
 from agent.cli.main import parser_for
 from agent.cli.shared import console
 from agent.model.bucket.snapshot import SnapshotName
-from agent.model.faults import NothingChanged
+from agent.model.faults import NothingChanged, Refused, Unavailable
+from agent.model.known import UnknownReason
 from tests.cli.give_back.small_past import PREFIX, Searched, SmallPast
 from tests.kit.examples.shop import ACTIVE, NAMESPACE
 
@@ -137,6 +139,18 @@ def test_the_list_and_its_commands_have_the_deletions_of_a_full_scan(events: lis
     assert listed(result).union(*(listed(listing(world, each["command"])) for each in left(result))) == expected.keys()
 
 
+@given(pasts(SmallPast.lose_keys, most=SHOWN), ALLOWANCES)
+def test_a_deletion_is_listed_or_its_time_is_named_even_if_no_backup_has_it(events: list, allowance: Allowance) -> None:
+    world = after(*(event for event in events if event is not SmallPast.set_the_clock_back), SmallPast.snapshot)
+    result = listing(world, allowance=allowance)
+    revisions = {revision for _, revision in listed(result)}
+    oldest = min((name.taken_at for name in world.stored if name not in world.invalid), default=world.now)
+    for write in world.state.writes:
+        if write.value is None and write.at > oldest and write.revision not in revisions:
+            at = write.at.isoformat()[:19]
+            assert any(each["since"][:19] <= at <= (each["until"] or "9")[:19] for each in result["not_searched"])
+
+
 @given(pasts(SmallPast.lose_keys, most=SHOWN), st.data())
 def test_a_named_period_and_those_around_it_have_no_hole_between_them(events: list, data: st.DataObject) -> None:
     world = after(*events)
@@ -220,6 +234,45 @@ def test_what_the_archive_lacks_after_the_newest_snapshot_is_named() -> None:
     assert [(each["why"], each["until"][11:13]) for each in listing(world)["not_searched"]] == [("gap", "14")]
     world.archive[1].clear()
     assert [(each["why"], each["until"]) for each in listing(world)["not_searched"]] == [("gap", None)]
+
+
+def reasons(result: dict) -> list[tuple[str, str, str | None]]:
+    """Return each reason, with the hours at which its period begins and ends."""
+    return [
+        (each["why"], each["since"][11:13], each["until"] and each["until"][11:13]) for each in result["not_searched"]
+    ]
+
+
+def test_a_gap_is_named_although_the_next_snapshot_has_shown_its_last_part() -> None:
+    unshipped = (SmallPast.stop_shipping, SmallPast.lose_keys, SmallPast.wait_for_hours, SmallPast.compact)
+    result = listing(after(*unshipped, SmallPast.write_elsewhere, SmallPast.snapshot))
+    assert (result["deletions"], reasons(result)) == ([], [("gap", "12", "14")])
+
+
+def test_the_time_behind_a_lost_chunk_is_named_up_to_the_deletion_that_it_hides() -> None:
+    lost = (SmallPast.write_elsewhere, SmallPast.lose_a_chunk, SmallPast.write_elsewhere, SmallPast.wait_for_hours)
+    result = listing(after(*lost, SmallPast.lose_keys))
+    assert (result["deletions"], reasons(result)) == ([], [("gap", "12", "14")])
+
+
+def test_the_time_of_a_generation_without_a_snapshot_is_named() -> None:
+    world = after(SmallPast.wait_for_hours, SmallPast.write_elsewhere, SmallPast.recover, SmallPast.lose_keys)
+    world.stored.popitem()
+    assert reasons(listing(world)) == [("recovery", "14", None)]
+
+
+def test_an_archive_that_cannot_be_read_is_no_gap_and_leaves_a_doubt() -> None:
+    class Failing(SmallPast):
+        def listed(self, *_: object, **__: object) -> NoReturn:
+            raise Unavailable(UnknownReason.TIMEOUT, "S3 does not answer")
+
+    world = Failing()
+    world.change_namespace()
+    world.snapshot()
+    result = search(world)
+    assert (reasons(result)[0], result["is_sure"]) == (("unread", "12", None), False)
+    with pytest.raises(Refused, match="the list may be incomplete: S3 does not answer"):
+        listing(world)
 
 
 def test_a_namespace_that_came_and_went_between_later_snapshots_is_not_ruled_out() -> None:

@@ -140,6 +140,12 @@ MUTANTS = (
         never("_require_certainty", "skipped"),
     ),
     Mutant(
+        "give-back-hides-a-gap",
+        "A time that neither the log archive nor a snapshot shows counts as searched.",
+        "test_a_gap_is_named_although_the_next_snapshot_has_shown_its_last_part",
+        replaces("Scan._why_left_out_after", "revision < self._scope.revisions(generation)", "False"),
+    ),
+    Mutant(
         "give-back-scans-the-whole-retention",
         "A search for a wrong prefix reads days of chunks.",
         "test_a_longer_retention_costs_no_more_chunks_and_few_more_manifests",
