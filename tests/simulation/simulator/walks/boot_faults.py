@@ -36,6 +36,9 @@ SECOND_FAULT_LASTS = (100, 450)
 def outlasts_a_second_fault(walk: Walk) -> None:
     """Stop or hang most instances of a whole cluster, while S3 or the boot calls fail. No write may be lost."""
     sim, chance = walk.sim, random.Random(f"second fault {walk.sim.seed}")
+    # A scale-in must be over. Else more kept volumes than instances remain, and the agents ask an operator for one.
+    if _has_a_leaving_member(sim):
+        sim.run_until(lambda: not _has_a_leaving_member(sim) and sim.whole(), WITHIN)
     lost_earlier = sim.acknowledged() - sim.kept()
     there = walk.counted()
     # The walk scales in by healthy instances alone. Unlike AWS, it would keep such a surplus, which blocks each launch.
@@ -58,6 +61,10 @@ def outlasts_a_second_fault(walk: Walk) -> None:
     sim.run_until(lambda: sim.whole() and not any(each.exists for each in victims), 3 * WITHIN)
     if lost := sim.acknowledged() - sim.kept() - lost_earlier:
         raise Broken(f"{len(lost)} acknowledged writes are lost, although only a passing fault delayed the boots")
+
+
+def _has_a_leaving_member(sim: Sim) -> bool:
+    return any(each.ending for each in sim.serving(sim.current()).values())
 
 
 def _strike(sim: Sim, machine: Machine, *, stops: bool) -> None:
