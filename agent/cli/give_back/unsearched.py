@@ -59,7 +59,7 @@ ADVICE = frozendict(
         Why.LIMIT: "To search that too, which takes minutes for each day of writes:",
         Why.SKIPPED: "A LATER NAMESPACE of that name may have come and gone in that time. To rule that out:",
         Why.EARLIER: "If an earlier namespace of that name was deleted too, and you want that one:",
-        Why.UNREAD: "A backup of that time could not be read. Mend that, and search again.",
+        Why.UNREAD: "A backup of that time could not be read. Fix that, and search again.",
         Why.RECOVERY: "A generation began then. For a state from before its oldest snapshot, pass --at with a time.",
         Why.GAP: "The log archive lacks writes of that time. Only the snapshots' own history was searched for those.",
         Why.ROLLBACK: "All disks were rolled back. To use such a backup, pass --from with a time or a snapshot.",
