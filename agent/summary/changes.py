@@ -23,6 +23,7 @@ from agent.model.aws.spot import SpotNotice
 from agent.model.bucket.revival import Revival
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.change import (
+    ABSENCE,
     ALERT,
     CAUSES,
     ETCD,
@@ -122,8 +123,8 @@ def _without_repeated_errors(changes: Sequence[Change]) -> Iterator[Change]:
 
 def _is_same(earlier: Change, later: Change) -> bool:
     """Return whether two changes with the same subject describe one event."""
-    # Only the instance's own agent records a setback or a last error. So another time means another event.
-    if later.setback is not None or later.aspect == LAST_ERROR:
+    # Only the instance's own agent records a setback, a last error or an absence. So another time is another event.
+    if later.setback is not None or later.aspect in (LAST_ERROR, ABSENCE):
         return earlier.at == later.at
 
     # Another release may have another sentence for the same event.

@@ -9,6 +9,7 @@ from agent.model.arrivals import changes_in
 from agent.model.change import Absence, Event
 from agent.model.host.sign_of_life import SignOfLife
 from agent.model.round import Round
+from agent.summary.changes import merged
 from agent.summary.own_absence import OwnAbsence
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, B
@@ -83,3 +84,9 @@ def test_the_larger_number_of_voters_counts(then: int, now: int) -> None:
 
 def test_a_round_without_a_quorum_is_no_sign_of_life() -> None:
     assert play(None, SERVES, SERVES.seeing(membership=ex.TIMEOUT), WAITS, DOWN)[1].at == NOW
+
+
+def test_a_second_return_within_minutes_is_no_copy_of_the_first() -> None:
+    (boot, back), _ = play(LAST, DOWN, SERVES)
+    again = replace(back, at=back.at + timedelta(minutes=5))
+    assert merged([boot, back, back, again]) == (boot, back, again)
