@@ -64,9 +64,6 @@ Several agents record one event, at different times. If the first of those chang
 as a new event after `--since`. The earlier changes may also show when an outage began.
 """
 
-AUTOMATIC_CAUSES = ("first", "quorum-lost")
-"""The causes with which the agents create a generation. All others are an operator's command."""
-
 DESCRIPTION = f"""\
 Shows what changed, oldest first, with times in UTC.
 
@@ -264,7 +261,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
     # Besides its entries, the source "generations" has given the records, with an Unknown for each unreadable one.
     records = [item for item in futures["generations"].result() if not isinstance(item, Entry)]
     readable = [record for record in records if isinstance(record, GenerationRecord)]
-    history.commanded_at = {record.created_at for record in readable if record.cause.kind not in AUTOMATIC_CAUSES}
+    history.commanded_at = {record.created_at for record in readable if not record.cause.is_automatic}
     changes = _add_changes(history, on_instances, recorded, readable, has_generations=readable == records)
     _add_losses(history, readable, changes)
     _add_departures(history, departed.result(), readable, changes)

@@ -94,7 +94,7 @@ def may_start_unread(observed: Observation, memory: Memory) -> bool:
     operator's command wrote it, because a command does so even during a hold.
     """
     record = known_or(observed.head, memory.bucket.head)
-    by_an_agent = record is not None and record.cause.kind in ("first", "quorum-lost")
+    by_an_agent = record is not None and record.cause.is_automatic
     return by_an_agent and current_hold(observed, memory) is None
 
 
