@@ -169,6 +169,11 @@ class TaskEnded:
 TaskState = NoTask | TaskRunning | TaskEnded
 
 
+def can_be_spared(task: Task) -> bool:
+    """Return whether nothing waits for this task, not even a recovery."""
+    return isinstance(task, RestoreTest | FetchBase)
+
+
 def blocking_task(work: TaskState) -> TaskRunning | None:
     """Return the running task that must end before another starts. No task waits for one that can be spared."""
-    return work if isinstance(work, TaskRunning) and not isinstance(work.task, RestoreTest | FetchBase) else None
+    return work if isinstance(work, TaskRunning) and not can_be_spared(work.task) else None

@@ -35,7 +35,7 @@ from agent.model.bucket.member_instance import instance_of
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.names import external_name, runbook_entry
-from agent.model.decision.tasks import RestoreTest, TaskEnded, TaskState, blocking_task
+from agent.model.decision.tasks import NoTask, TaskEnded, TaskState, blocking_task, can_be_spared
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of, voter_target
 from agent.model.etcd.members import MemberEntry
 from agent.model.etcd.risky_flags import ISSUED_KEYS, risky_flags
@@ -208,7 +208,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         at=observed.wall,
         activity=_activity(round_.decision),
         task=_running_task(observed.work),
-        task_seconds=_moving_seconds(observed.work),
+        progress_at=None if has_quorum else observed.dated(_last_progress(observed.work, memory)),
         quorum=has_quorum,
         quota_bytes=observed.quota_in_force(policy),
         no_quorum_since=observed.dated(memory.cluster.no_quorum_since),
@@ -402,12 +402,14 @@ def _running_task(work: TaskState) -> views.RunningTask | None:
     return views.RunningTask(name, running.bytes_done, running.entries_done, running.entries_known)
 
 
-def _moving_seconds(work: TaskState) -> float:
-    """Return for how long the running task has made progress, or how long the last one took to succeed."""
-    if isinstance(work, TaskEnded) and work.trouble is None and not isinstance(work.task, RestoreTest):
-        return (work.at - work.since).total_seconds()
-    running = blocking_task(work)
-    return 0.0 if running is None else running.moving_seconds
+def _last_progress(work: TaskState, memory: Memory) -> datetime | None:
+    """Return when a task that a recovery may wait for last moved or succeeded. None: there is none, or it fails."""
+    keeps_failing = memory.tasks.failures and not memory.tasks.awaits_retry
+    if isinstance(work, NoTask) or can_be_spared(work.task) or keeps_failing:
+        return None
+    if isinstance(work, TaskEnded):
+        return work.at if work.trouble is None else None
+    return work.since + timedelta(seconds=work.moving_seconds)
 
 
 def _activity(decision: Decision) -> Activity:

@@ -10,7 +10,8 @@ Each wait gets a deadline (its *end*), and gives way to other advice in these ca
 - An agent keeps failing at a step of the repair.
 - The deadline has passed. The agents share how long they have waited, so the restart of an agent does not extend it.
 
-The wait for a boot brings its own deadline, and no hold delays it.
+The wait for a boot brings its own deadline, and no hold delays it. Without a quorum, a wait for the agents counts from
+their tasks' last progress, because a replay of days takes longer than any fixed wait.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -34,6 +35,9 @@ In a pause, either no summary is made, or the summaries advise other waits. Afte
 MOST_AWAITED = 24
 """How many waits a summary remembers, and a view shares."""
 
+MOST_RESTARTS = 2
+"""How often a replay may begin again, and still count as progress. An agent that dies at it remembers no failure."""
+
 
 def with_ends(
     problems: Sequence[Problem], summary: Summary, evidence: Evidence, before: Summary | None
@@ -56,6 +60,10 @@ def with_ends(
         return tuple(sorted((*others, *blocked, *failures), key=lambda problem: not problem.degrades)), ()
 
     awaited = _awaited([_subject(step) for step in waits.values()], evidence, before)
+    for step in waits.values():
+        if step.who == steps.AGENTS and summary.no_quorum_since is not None:
+            awaited[_subject(step)] = _since_progress(awaited[_subject(step)], evidence)
+
     if failures:
         # 2. An agent keeps failing. It goes on trying, so the waits' times go on too.
         judged = [*failures, *(problem.advising_instead(*failures[0].advice) for problem in waits)]
@@ -99,21 +107,34 @@ def _awaited(subjects: Sequence[str], evidence: Evidence, before: Summary | None
     if before is not None and timedelta(0) <= evidence.now - before.at <= LONGEST_GAP:
         passed = (evidence.now - before.at).total_seconds()
         earlier = [
-            Awaited(awaited.subject, awaited.seconds + passed, awaited.idle + passed) for awaited in before.awaited
+            replace(awaited, seconds=awaited.seconds + passed, idle=awaited.idle + passed) for awaited in before.awaited
         ]
 
     # Each present subject gets the longest time that any agent knows.
     heard = [awaited for view in evidence.views if view.instance != evidence.instance for awaited in view.awaited]
     present = {}
     for subject in subjects:
-        times = [awaited.seconds for awaited in (*earlier, *heard) if awaited.subject == subject]
-        present[subject] = Awaited(subject, max(times, default=0))
+        own = next((awaited for awaited in earlier if awaited.subject == subject), Awaited(subject, 0))
+        times = [awaited.seconds for awaited in (own, *heard) if awaited.subject == subject]
+        present[subject] = replace(own, seconds=max(times), idle=0)
 
     # A subject keeps its time through a short pause. Otherwise two waits that alternate would never be overdue.
     paused = (
         awaited for awaited in earlier if awaited.subject not in present and awaited.idle <= LONGEST_GAP.total_seconds()
     )
     return present | {awaited.subject: awaited for awaited in paused}
+
+
+def _since_progress(awaited: Awaited, evidence: Evidence) -> Awaited:
+    """Return the wait with its time counted from the agents' last progress, unless a replay keeps beginning again."""
+    entries = max((view.task.entries_done for view in evidence.views if view.task), default=0) or awaited.entries
+    awaited = replace(awaited, entries=entries, restarts=awaited.restarts + (entries < awaited.entries))
+
+    progress_at = max((view.progress_at for view in evidence.views if view.progress_at), default=None)
+    if progress_at is None or awaited.restarts > MOST_RESTARTS:
+        return awaited
+    still = max(evidence.now - progress_at, timedelta(0))  # another agent's clock may be ahead
+    return replace(awaited, seconds=min(awaited.seconds, still.total_seconds()))
 
 
 def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, evidence: Evidence) -> Problem:

@@ -37,7 +37,7 @@ MUTANTS = (
         "a-recovery-waits-for-the-base",
         "A slow download of the base delays that of the replay's result.",
         "test_no_task_waits_for_the_base",
-        replaces("blocking_task", "RestoreTest | FetchBase", "RestoreTest"),
+        replaces("can_be_spared", "RestoreTest | FetchBase", "RestoreTest"),
     ),
     Mutant(
         "a-member-with-data-fetches-the-base",
