@@ -52,6 +52,10 @@ class InvalidSnapshot(Unusable):
         self.fault = why
 
 
+class Discarded(Refused):
+    """The error of a download whose file was deleted, as when a member joins and so needs no source snapshot."""
+
+
 def unpacked(source: ReadAhead | BufferedReader, what: str, hint: str = "") -> Iterator[bytes]:
     """Decompress a zstd stream into pieces of at most 1 MiB. Raise `Unusable` if it is not valid zstd."""
     with _refusing_corrupt_data(what, hint), zstd.ZstdFile(cast(IO[bytes], source), options=ZSTD_OPTIONS) as plain:
@@ -152,18 +156,28 @@ def partial_of(path: Path) -> Path:
 def atomic_file(path: Path, check: Callable[[Path], None]) -> Iterator[Write]:
     """Provide a function that writes a temporary file. Rename that to `path` if the block and then `check` succeed.
 
-    A temporary file that is already there is *patched*: only the blocks that differ are written.
+    A temporary file that is already there is *patched*: only the blocks that differ are written. If it is deleted
+    meanwhile, the next write or the rename raises `Discarded`.
     """
     partial = partial_of(path)
     flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
     is_patched = False
+    overwriter = Overwriter()
+
+    def write(piece: bytes) -> None:
+        partial.stat()  # an open file could still be written after its deletion
+        overwriter.write(file, piece)
+
     try:
-        with durable_files.refusing(f"writing {path}"):
-            with os.fdopen(os.open(partial, flags, 0o600), "r+b", buffering=0) as file:
-                is_patched = os.fstat(file.fileno()).st_size > 0
-                overwriter = Overwriter()
-                yield lambda piece: overwriter.write(file, piece)
-                file.truncate(overwriter.size_bytes)
+        with (
+            durable_files.refusing(f"writing {path}"),
+            os.fdopen(os.open(partial, flags, 0o600), "r+b", buffering=0) as file,
+            _noticing_deletion(partial),
+        ):
+            is_patched = os.fstat(file.fileno()).st_size > 0
+            yield write
+            file.truncate(overwriter.size_bytes)
+            file.close()  # some filesystems report a failed write only now
 
             # The kept blocks were read from memory, and only a sync shows that they have reached the disk. A new file
             # is synced later, while a replay or a restore works on it.
@@ -176,6 +190,16 @@ def atomic_file(path: Path, check: Callable[[Path], None]) -> Iterator[Write]:
             with suppress(OSError):
                 partial.unlink(missing_ok=True)
         raise
+
+
+@contextmanager
+def _noticing_deletion(partial: Path) -> Iterator[None]:
+    try:
+        yield
+    except FileNotFoundError as error:
+        if partial.exists():
+            raise
+        raise Discarded(f"{partial} was deleted during its download", UnknownReason.OURS) from error
 
 
 def write_all(write: Write, pieces: Iterator[bytes]) -> None:

@@ -11,12 +11,13 @@ directory of it. If `FetchBase` came first, that download writes only what a rep
 """
 
 import logging
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 
 from agent.archive.replay import Watch, unwatched
 from agent.bucket.client import S3Bucket
-from agent.bucket.snapshot_download import partial_of
+from agent.bucket.snapshot_download import Discarded, partial_of
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.etcd.files.data_directory import database_in
@@ -85,7 +86,8 @@ class Tasks:
                 assert self._archive is not None, "without an archive, no round observes one"
                 return self._archive.replay_to_end(end, on_bytes, self._root, watch)
             case tasks.FetchSource(manifest=manifest):
-                self.fetch(manifest, on_bytes)
+                with suppress(Discarded):  # no failure: if the rules still want the snapshot, they fetch it again
+                    self.fetch(manifest, on_bytes)
                 return manifest
             case tasks.FetchBase(manifest=manifest):
                 self._fetch_base(manifest, on_bytes)
