@@ -109,31 +109,31 @@ class DataRoot:
     def take_source(self, sha256: str, to: Path) -> bool:
         """Move this source snapshot to the path `to`, for a replay, and return whether that succeeded.
 
-        In either case all other source snapshots are deleted, which makes room for the replay.
+        If so, all other downloads are deleted, which makes room for the replay.
         """
         try:
             self.source_snapshot(sha256).rename(to)
         except OSError:
             return False
-        finally:
-            self.drop_source_snapshots()
+        self.drop_source_snapshots()
         return True
 
-    def reuse_for_download(self, to: Path) -> None:
+    def reuse_for_download(self, to: Path) -> int:
         """Move the largest download to the path `to`, where the next one patches it. Delete the others, to make room.
 
         That file is a replay's base, another source snapshot, or what an interrupted download has left. A source
-        snapshot thus loses its verified name before its first byte changes. Only a fetch may call this: no task that
-        reads a source snapshot runs beside it.
+        snapshot thus loses its verified name before its first byte changes. Only a fetch or a replay may call this: no
+        task that reads a source snapshot runs beside them. Return the size of the moved file, or 0.
         """
-        reused = None
+        reused_bytes = 0
         with suppress(OSError):
             largest = max(self.scratch.glob(DOWNLOADS), key=_reusable_bytes, default=None)
             if largest is not None and _reusable_bytes(largest):
                 largest.rename(to)
                 base_file.await_last_write(to)
-                reused = to
-        self.drop_source_snapshots(but=reused)
+                reused_bytes = _reusable_bytes(to)
+        self.drop_source_snapshots(but=to if reused_bytes else None)
+        return reused_bytes
 
     def drop_source_snapshots(self, but: Path | None = None) -> None:
         """Delete the source snapshots, and all other downloads. Each is as large as the database. Raise nothing."""

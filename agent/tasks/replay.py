@@ -18,6 +18,7 @@ from agent.archive.expiry import expired_chunks
 from agent.archive.replay import Replayer, Watch, unwatched
 from agent.archive.search import valid_manifests
 from agent.archive.stages import Replay
+from agent.bucket.snapshot_download import partial_of
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.files import bolt, keyless_leases, space_alarms
 from agent.etcd.files.empty_database import empty_database
@@ -62,7 +63,8 @@ class ArchiveTasks:
         """Provide a replayer. Its databases are deleted at the end.
 
         `root` is this instance's data root, if the caller has one. If the base snapshot has already been fetched to
-        there, the replayer takes that file over instead of downloading it.
+        there, the replayer takes that file over instead of downloading it. Otherwise the download patches a file
+        that is there, such as the base that was fetched during another agent's turn.
         """
         listed = self.store.listed()
         extra_copies = 0 if self.etcd.in_place else 1  # the room for a stage's copy of the database
@@ -74,7 +76,8 @@ class ArchiveTasks:
                 if root is not None and root.take_source(snapshot.sha256, path):
                     require_room(folder, extra_copies * snapshot.size_bytes)
                 else:
-                    require_room(folder, (1 + extra_copies) * snapshot.size_bytes)
+                    reused_bytes = 0 if root is None else root.reuse_for_download(partial_of(path))
+                    require_room(folder, (1 + extra_copies) * snapshot.size_bytes - reused_bytes)
                     self.store.fetch(snapshot, path, on_bytes, is_checked=snapshot.is_checked)
 
             def load(base: Manifest) -> ScratchDatabase:

@@ -719,3 +719,11 @@ def test_a_file_that_an_earlier_replay_left_is_not_taken_for_a_source_snapshot(t
     assert disk.take_source("a" * 64, working_copy)
     assert working_copy.read_bytes() == b"a"
     assert not disk.take_source("b" * 64, working_copy)
+
+
+def test_a_replay_without_its_source_snapshot_can_patch_the_fetched_base(tmp_path: Path) -> None:
+    disk, download = DataRoot(tmp_path, SystemClock(), "b1"), tmp_path / "snapshot.db.partial"
+    disk.scratch.mkdir()
+    disk.base.write_bytes(b"base")
+    assert not disk.take_source("a" * 64, tmp_path / "snapshot.db")
+    assert (disk.reuse_for_download(download), download.read_bytes()) == (4, b"base")
