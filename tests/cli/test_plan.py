@@ -21,6 +21,7 @@ from agent.telemetry.recovery import judge
 from agent.wiring.status_client import refuse_if_busy
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, A, B, C, D, E, Example
+from tests.kit.examples.log_archive import lost_with_archive
 from tests.kit.examples.memories import memory_with
 from tests.kit.screens import agent_lines
 
@@ -77,6 +78,14 @@ def test_without_a_local_report_the_earliest_counts() -> None:
 def test_a_round_with_a_quorum_is_unchanged() -> None:
     healthy = seen(cluster.a_healthy_three())
     assert with_reported_leader_loss(healthy, Memory(), cluster.a_healthy_three().policy) is healthy
+
+
+def test_during_another_agents_replay_the_wait_is_shown() -> None:
+    example = lost_with_archive(E)
+    reports = (replace(filed.report, leaderless_since=HOURS_AGO) for filed in example.observed.reports)
+    decided = planned(*reports, example=example).decided
+    assert "it is the turn of i-d to replay" in decided.because
+    assert isinstance(decided.action, Wait)
 
 
 def test_the_blockers_are_one_a_line() -> None:

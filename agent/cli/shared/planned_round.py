@@ -14,7 +14,7 @@ from agent.loop.facts import Reads
 from agent.loop.planning import plan
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import BeginTask
-from agent.model.decision.tasks import PrepareRescue, TaskEnded
+from agent.model.decision.tasks import FetchBase, PrepareRescue, TaskEnded
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory import Memory, remember
 from agent.model.memory.polling import PollingMemory
@@ -104,9 +104,9 @@ def with_reported_leader_loss(planned: Round, backdated: Memory, policy: Policy)
     answered = RollCall(own_roll_call, since=observed.now - A_DAY) if own_roll_call else None
     memory = replace(memory, recovery=replace(memory.recovery, roll_call=answered))
 
-    # 2. Decide. The running agent prepares a rescue only once, and then waits. Show what follows that preparation.
+    # 2. Decide. The running agent prepares a rescue or fetches a base only once, and then waits. Show what follows.
     decided = decide(observed, memory, policy)
-    if isinstance(decided.action, BeginTask) and isinstance(task := decided.action.task, PrepareRescue):
+    if isinstance(decided.action, BeginTask) and isinstance(task := decided.action.task, PrepareRescue | FetchBase):
         done = TaskEnded(task, observed.now, observed.now)  # as if it had begun and succeeded just now
         decided = decide(replace(observed, work=done), memory, policy)
 
