@@ -33,8 +33,9 @@ from agent.host.etcd_binary import tool_beside, tool_version
 from agent.model.commands import advised
 from agent.model.etcd.etcdctl_line import NAMES_A_USER, NAMES_ENDPOINTS, EtcdctlLine
 from agent.model.etcd.etcdctl_options import divided
-from agent.model.faults import Refused
+from agent.model.faults import CallError, Refused
 from agent.model.known import UnknownReason
+from agent.settings.problems import SettingsError
 from agent.settings.schema import Settings
 from agent.system import durable_files, transient_files
 from agent.system.replacement import become
@@ -88,11 +89,12 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
             "--member names the only endpoint: omit it, or etcdctl's --endpoints, --discovery-srv or --cluster"
         )
 
-    # `help` and `version`, for example, must work without settings or AWS credentials. Without settings, `etcd.binary`
-    # is unknown, so take the etcdctl that belongs to the `etcd` on PATH.
+    # `help` and `version`, for example, must work without settings or AWS credentials, and at once. So they take the
+    # etcdctl that belongs to the `etcd` on PATH. For work on files, the version matters.
     if not plan.needs_a_cluster(line):
-        program = _program("etcd")
-        if moved := plan.moved_to_etcdutl(line):
+        moved = plan.moved_to_etcdutl(line)
+        program = _program(_configured_etcd(args) if moved else "etcd")
+        if moved:
             plan.refuse_if_dropped(moved, tool_version(Path(program)))
         _become(line.command(program, {}), line.environment)
 
@@ -132,6 +134,14 @@ def _with_own_certificate(settings: Settings, line: EtcdctlLine) -> Settings:
     if settings.named is None or settings.tls.mode != "files" or not certs or not keys:
         return settings
     return replace(settings, tls=replace(settings.tls, cert=Path(certs[-1]), key=Path(keys[-1])))
+
+
+def _configured_etcd(args: argparse.Namespace) -> str:
+    """Return `etcd.binary`, or the `etcd` on PATH if the settings do not load. Work on files needs no settings."""
+    try:
+        return load_settings(args).etcd.binary
+    except SettingsError, CallError:
+        return "etcd"
 
 
 def _program(etcd: str) -> str:

@@ -192,6 +192,15 @@ def test_a_command_on_a_missing_file_fails_and_names_etcdutl(words, tmp_path):
     assert f"`etcdutl {words[0]}" in " ".join(ended.stderr.split())
 
 
+def test_a_command_on_files_takes_the_etcdctl_of_the_settings(tmp_path):
+    for name in ("etcd", "etcdctl"):
+        (tmp_path / name).write_text('#!/bin/sh\necho "etcdctl version: 3.5.37 ran $*"\n')
+        (tmp_path / name).chmod(0o755)
+    settings = ("cluster.name=prod", "storage.bucket=acme", f"etcd.binary={tmp_path}/etcd")
+    ended = typed("snapshot", "status", "a.db", *(f"--set={setting}" for setting in settings))
+    assert "snapshot status a.db" in ended.stdout, ended.stderr
+
+
 def test_help_needs_no_cluster_and_a_mistake_is_named(tmp_path):
     assert "Defragments" in typed("defrag", "--help").stdout
     missing = typed("version", PATH=str(tmp_path))
