@@ -14,8 +14,8 @@ BLOCK_BYTES = 64 << 10
 """The unit that is kept or written. At gp3's 3,000 IOPS, scattered writes of this size still reach its throughput."""
 
 USELESS_AFTER = 32
-"""After so many pieces in a row without a block to keep, only one piece in so many is compared, until one has such a
-block. Reading a file that is not in memory would otherwise double the time."""
+"""A piece is useful if at least half of it is kept. After so many useless ones in a row, only one piece in so many is
+compared, until one is useful. Reading a file that is not in memory would otherwise double the time."""
 
 
 class Overwriter:
@@ -34,13 +34,14 @@ class Overwriter:
             block = slice(start, start + BLOCK_BYTES)
             return start < len(old) and old[block] == piece[block]
 
-        self._useless_pieces += 1
+        written_bytes = 0
         for is_kept, run in groupby(range(0, len(piece), BLOCK_BYTES), is_there):
-            starts = list(run)
-            if is_kept:
-                self._useless_pieces = 0
-            else:
+            if not is_kept:
+                starts = list(run)
+                changed = piece[starts[0] : starts[-1] + BLOCK_BYTES]
                 file.seek(self.size_bytes + starts[0])
-                durable_files.write_fully(file, piece[starts[0] : starts[-1] + BLOCK_BYTES])
+                durable_files.write_fully(file, changed)
+                written_bytes += len(changed)
 
+        self._useless_pieces = 0 if 2 * written_bytes <= len(piece) else self._useless_pieces + 1
         self.size_bytes += len(piece)

@@ -58,3 +58,11 @@ def test_only_the_blocks_that_differ_are_written(tmp_path, case):
 def test_a_useless_file_is_only_sampled_until_it_matches_again(tmp_path):
     old = bytes(USELESS_AFTER + 1) + b"x" * 100
     assert written_over(old, b"x" * len(old), tmp_path, piece=1) == 2 * USELESS_AFTER
+
+
+@pytest.mark.parametrize(("kept_blocks", "useless_pieces"), [(1, 1), (2, 0)])
+def test_a_piece_is_useful_only_if_half_of_it_is_kept(tmp_path, kept_blocks, useless_pieces):
+    """The file's last piece has all of its new content. It is written if it is not compared."""
+    piece = (b"x" * kept_blocks * BLOCK_BYTES).ljust(PIECE, b"o")
+    old = piece * (USELESS_AFTER + 1) + b"x" * PIECE
+    assert written_over(old, b"x" * len(old), tmp_path) == old.count(b"o") + useless_pieces * PIECE
