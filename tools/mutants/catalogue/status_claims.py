@@ -63,6 +63,6 @@ MUTANTS = (
         "a-moving-replay-is-overdue",
         "Status tells the operator to stop waiting for a replay that would have saved every write.",
         "test_a_moving_replay_is_shown_and_awaited",
-        sets("_since_progress", "progress_at", "None"),
+        returns("_since_progress", "awaited"),
     ),
 )
