@@ -48,7 +48,7 @@ def test_the_old_site_says_where_the_cluster_has_gone_and_scales_to_zero(begin: 
     leader = sim.leader_agent()
     fence(sim)
     s = leader.summary()
-    assert s.verdict == f"Degraded: the cluster has moved to {NEW_SITE}, but {' and '.join(sim.live())} still serve."
+    assert s.verdict == f"Degraded: the cluster has moved to {NEW_SITE}, but i-0001, i-0002 and i-0003 still serve."
 
     sim.run_until(lambda: {*map(alert_of, sim.agents.values())} == {Reason.FOREIGN_BUCKET}, within=60)
     before = dict(sim.objects)

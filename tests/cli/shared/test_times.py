@@ -142,7 +142,7 @@ def test_a_zone_that_looks_like_an_abbreviation_keeps_its_summer_time():
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("Sun Dec 27 15:15:00 IST 2026", r"IST is ambiguous, because it stands for \+0100 and \+0200 and \+0530"),
+        ("Sun Dec 27 15:15:00 IST 2026", r"IST is ambiguous, because it stands for \+0100, \+0200 and \+0530"),
         ("2026-12-27 03:45 CST", "CST is ambiguous"),
         ("2026-07-01 03:45 PST", "PST is ambiguous"),  # in July only Manila's clocks show it
         ("2026-12-27 10:45 CEST", "not in use on that date"),
