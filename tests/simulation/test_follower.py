@@ -7,6 +7,7 @@ import pytest
 from agent.model.decision.advice import Do
 from agent.model.decision.reasons import Reason
 from agent.model.host.disk import Stage
+from agent.model.units import all_of
 from tests.kit.examples.advice import brief
 from tests.simulation.scenes.scenarios import Begin, alert_of, backed_up, lose, replace_the_lost, seeds
 from tests.simulation.simulator.kept import KeptSim, nothing_is_lost
@@ -121,7 +122,7 @@ def test_torn_pages_on_a_majority_are_named_and_only_an_operator_recovers(
     for _ in range(20):  # through several starts of etcd
         sim.run(7)
         summary = sim.agents[sim.live()[-1]].summary()
-        assert f"damaged on {' and '.join(names)}" in summary.verdict
+        assert f"damaged on {all_of(names)}" in summary.verdict
         assert summary.advice[-1].command[3::2] == tuple(names)
     assert len(sim.records) == 1
     follows_status(sim)
