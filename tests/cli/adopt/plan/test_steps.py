@@ -44,6 +44,14 @@ def test_the_record_says_which_cluster_it_adopts_and_where_that_answers() -> Non
     assert unmanaged_urls(adopted(*OLD), handover(Phase.SHARED, OLD[0])) == {OLD[0].client_urls[0]}
 
 
+def test_a_wait_stays_the_same_if_only_the_words_of_its_error_change() -> None:
+    first, second = (
+        sharing().reading(membership=replace(SILENT, detail=f"after {seconds} s")).next(TAKE_OVER) for seconds in (1, 2)
+    )
+    assert first.text != second.text
+    assert first.identity == second.identity != Await("another wait").identity
+
+
 def test_a_probe_comes_before_a_removal_and_before_the_phase_that_cannot_be_undone() -> None:
     assert sharing(Phase.TAKING_OVER).next(TAKE_OVER).relies_on_voters
     assert sharing().next(TAKE_OVER).relies_on_voters
