@@ -45,6 +45,9 @@ class Bucket:
             if its_generation == generation and (up_to is None or number <= up_to):
                 yield ListedChunk(number, 60 * (self._now - chunk["stored"]))
 
+    def expect(self, generation, numbers):
+        pass
+
     def header(self, generation, number):
         match self._chunks.get((generation, number)):
             case None:

@@ -145,7 +145,9 @@ class Stretches:
 
         generation = base.name.generation
         later = takewhile(lambda at: self.names[at].generation == generation, range(position + 1, len(self.names)))
-        following = next(filter(None, map(self.manifest, later)), None)
+        # Snapshots of one revision are sorted by a clock, which may be wrong. An earlier one shows none of the entries.
+        valid = filter(None, map(self.manifest, later))
+        following = next((each for each in valid if each.raft_index >= base.raft_index), None)
         try:
             archive = self._archive(generation)
             joins_at = following.raft_index if following is not None and archive.joins(base, following) else None
