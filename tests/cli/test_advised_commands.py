@@ -24,7 +24,7 @@ SPELLED_OUT = {
     "aws/hazards.py": "about the instance role",
     "aws/launches.py": "about the instance role",
     "cli/shared/suggestions.py": "words to put before the operator's own",
-    "model/bucket/snapshot.py": "a pattern for what 0.7.0 has stored",
+    "model/arrivals.py": "a pattern for what 0.7.0 has stored",
     "model/settings/combinations.py": "run on an instance",
     "settings/pasted.py": "no advice to run it",
     "summary/problems/alarm_metric.py": "run on an instance",
