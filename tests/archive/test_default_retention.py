@@ -15,6 +15,7 @@ from agent.model.policy import Policy
 from tests.archive.generated_bucket import DEFAULT, HOUR, ONE_DAY, Bucket, a_bucket
 from tests.archive.versioned_store import ONE, time_of
 from tests.kit.checkout import ROOT
+from tests.kit.examples.cluster import A, record
 
 
 @pytest.mark.parametrize("minute", [0, 5, 30, 55])
@@ -43,7 +44,8 @@ def recover_at(bucket: Bucket) -> None:
 def search_in_vain(bucket: Bucket) -> None:
     bucket.as_for_a_command()
     stretches = Stretches(bucket, bucket, (each.name for each in bucket.snapshots), pytest.fail)
-    scan = Scan(SimpleNamespace(stretches=stretches, chunks=bucket), lambda _: False, Scope(), None)
+    past = SimpleNamespace(stretches=stretches, chunks=bucket, snapshots=SimpleNamespace(head=record(A)))
+    scan = Scan(past, lambda _: False, Scope(), None)
     assert len(list(scan.candidates(Allowance()))) == 0
 
 
