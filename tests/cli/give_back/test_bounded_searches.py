@@ -255,6 +255,11 @@ def test_the_time_behind_a_lost_chunk_is_named_up_to_the_deletion_that_it_hides(
     assert (result["deletions"], reasons(result)) == ([], [("gap", "12", "14")])
 
 
+def test_a_deletion_is_listed_although_the_clock_has_put_two_snapshots_in_the_wrong_order() -> None:
+    world = after(SmallPast.set_the_clock_back, SmallPast.stop_shipping, SmallPast.snapshot, SmallPast.lose_keys)
+    assert listed(listing(world)) == {(1, world.state.revision)}
+
+
 def test_the_time_of_a_generation_without_a_snapshot_is_named() -> None:
     world = after(SmallPast.wait_for_hours, SmallPast.write_elsewhere, SmallPast.recover, SmallPast.lose_keys)
     world.stored.popitem()
