@@ -265,7 +265,7 @@ AWSCLI := .cache/awscli
 .PHONY: awscli
 awscli: ## fetch AWS CLI 2 for the pages' commands and the benchmarks, into .cache/awscli (needs micromamba)
 	@$(TOOLS) check awscli
-	@rm -rf $(AWSCLI) && mkdir -p $(AWSCLI)/bin && ln -s ../../tools/aws/bin/aws $(AWSCLI)/bin/aws
+	@mkdir -p $(AWSCLI)/bin && ln -sf ../../tools/aws/bin/aws $(AWSCLI)/bin/aws
 
 .PHONY: bench
 bench: setup ## how fast it forms, replaces and recovers, and what it costs (hours; ONLY='replacing idle', ETCD_LINE=3.6)
