@@ -26,6 +26,7 @@ settings.register_profile(
     deadline=None,
     derandomize=False,  # otherwise Hypothesis ignores `--hypothesis-seed` where the variable CI is set
     print_blob=True,
+    report_multiple_bugs=False,  # a mutant's trial takes a group of failed assertions for a crash
     database=DirectoryBasedExampleDatabase(ROOT / ".cache" / "hypothesis"),
 )
 settings.load_profile("ours")
