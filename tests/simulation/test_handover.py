@@ -429,3 +429,16 @@ def test_status_counts_released_members_that_no_snapshot_lists(mixed: Mixed) -> 
         sim.run(5)
         voters = sim.agents[an_instance(sim).id].summary().voters
         assert (voters.answering, voters.present) == (2, 4)
+
+
+def test_status_expects_no_agent_on_a_released_member_that_is_named_like_an_instance(mixed: Mixed) -> None:
+    sim = mixed("release", naming=Naming.INSTANCES, has_status=True)
+    operator = ready_for(sim, "release")
+    sim.run(60)  # the agents now read the handover rarely
+    operator.begin("release")
+    sim.run_until(lambda: any(member.started for member in sim.listed(unmanaged=True)), within=30)
+    sim.run(10)
+
+    for agent in sim.agents.values():
+        released = [row for row in agent.summary().members if row.instance.startswith(Naming.INSTANCES)]
+        assert {row.unmanaged for row in released} == {True}

@@ -25,7 +25,7 @@ from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.handover import applying_to
 from agent.model.bucket.log_archive import ShippingState, check_every
 from agent.model.decision.tasks import TaskEnded, TaskRunning, blocking_task
-from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.host.disk import Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
@@ -285,6 +285,12 @@ def hold_every(observed: Observation, memory: Memory, policy: Policy) -> timedel
     handover = applying_to(record, memory.bucket.handover)
     if handover is None and record is not None and record.is_adopted:
         return policy.trouble_interval  # `adopt` has written the record, and writes the handover after its snapshot
+
+    # `release` names a member in the handover before it adds it. If that member is named like an instance, nothing else
+    # shows that it has no agent, and `status` would say that its agent is down.
+    listed = observed.membership.members if isinstance(observed.membership, Membership) else ()
+    if any(member.id not in memory.bucket.members_at_handover_read for member in listed):
+        return policy.patient_interval
 
     is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
     if not is_normal:

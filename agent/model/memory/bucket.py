@@ -12,9 +12,10 @@ from agent.model.aws.location import Location
 from agent.model.bucket.generation import FiledReport, Formed, GenerationRecord
 from agent.model.bucket.handover import Handover
 from agent.model.bucket.kept_volumes import Ledger
+from agent.model.etcd.cluster import Membership
 from agent.model.hold import Hold, stopped_by
 from agent.model.host.disk import Disk
-from agent.model.ids import GenerationNumber
+from agent.model.ids import GenerationNumber, MemberId
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.observation import BucketVerdict, Observation
 
@@ -44,6 +45,8 @@ class BucketMemory:
     hold: Hold | Unknown | None = NOT_ASKED  # None: not held; Unknown: no answer yet
     handover: Handover | None = None  # it is read with the hold; None: there is none, or no answer yet
     volumes: Ledger = ()  # the kept volumes' entries
+
+    members_at_handover_read: frozenset[MemberId] = frozenset()  # only a newer `handover` can name any other member
     stopped: GenerationNumber | None = None
     """The generation whose etcd must stay stopped, because `recover` has set a hold that says so.
 
@@ -93,8 +96,15 @@ class BucketMemory:
             hold=self.hold_after(observed),
             handover=known_or(observed.handover, self.handover),
             volumes=known_or(observed.volumes, self.volumes),
+            members_at_handover_read=self._members_at_handover_read(observed),
             stopped=stopped,
         )
+
+    def _members_at_handover_read(self, observed: Observation) -> frozenset[MemberId]:
+        """Return the members that were listed when the handover last answered. A round reads the list first."""
+        if isinstance(observed.handover, Unknown) or not isinstance(observed.membership, Membership):
+            return self.members_at_handover_read
+        return frozenset(member.id for member in observed.membership.members)
 
     def rules_after(self, observed: Observation) -> BucketRules | Unknown:
         """Return this round's read of the lifecycle rules, even a failed one, or else the remembered read."""

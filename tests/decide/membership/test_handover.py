@@ -35,6 +35,8 @@ from agent.model.etcd.cluster import Alarm, AlarmKind, Answers, Member
 from agent.model.etcd.members import MemberEntry
 from agent.model.hold import Hold, from_tag
 from agent.model.ids import GenerationNumber, InstanceId
+from agent.model.known import NOT_ASKED, Unknown
+from agent.model.memory import remember
 from agent.model.memory.cluster import Progress
 from tests.kit.examples.cluster import (
     LONG_AGO,
@@ -76,6 +78,7 @@ from tests.kit.examples.cluster import (
 from tests.kit.examples.decisions import loss_blockers
 from tests.kit.examples.handover import EXCLUDED, OLD, OWN, RELEASE, adopted, during, handover, pending, static
 from tests.kit.examples.kept_volumes import an_arrived_volume
+from tests.kit.examples.memories import memory_with
 from tests.kit.examples.recovery import recovery_report_of
 
 STAYS_OUT = Wait(Blocker.HANDOVER)
@@ -300,6 +303,13 @@ class TestUpkeep:
             return Reads.HOLD in facts_to_read(*asked.values)
 
         assert (is_due(seconds - 1), is_due(seconds)) == (False, True)
+
+    @pytest.mark.parametrize(("answer", "is_due"), [(NOT_ASKED, True), (TIMEOUT, True), (None, False)])
+    def test_a_new_member_has_the_handover_read_until_it_answers(self, answer: Unknown | None, is_due: bool) -> None:
+        grown = a_healthy_three().seeing(membership=membership(*OWN, voter(D)), handover=answer)
+        memory = remember(grown.memory, grown.observed, grown.policy)
+        memory = memory_with(memory, asked_at={"hold": NOW - timedelta(seconds=5)})
+        assert (Reads.HOLD in facts_to_read(grown.observed, memory, grown.policy)) is is_due
 
 
 def is_rejected(example: Example) -> bool:
