@@ -13,7 +13,7 @@ its full size. In test parameters `seed` is the random seed; in a record or a li
 
 import random
 import signal
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import lru_cache, partial
@@ -84,6 +84,7 @@ class Sim:
 
     location: Location | None = Location("111111111111", "eu-west-1")  # None: the agents do not record one
     first_serial = 1
+    unmanaged: Sequence[Machine] = ()  # the machines without an agent; only a `MixedSim` has any
 
     def __init__(
         self,

@@ -2,6 +2,7 @@
 
 The guarantees of `promises` hold, and the disks of unmanaged members count. In addition:
 
+- No advice starts an agent on an unmanaged machine.
 - No agent removes an unmanaged member, and no agent forms a cluster beside it.
 - No change of the member list leaves fewer live voters than a quorum, or more than seven voters.
 - No generation is written while an unmanaged member is neither removed nor excluded, even if it is a learner.
@@ -97,6 +98,11 @@ class MixedSim(Sim):
         if machine.up and not machine.running and machine.exit_code != 0:
             self.start_etcd(machine, Launch(machine.id, peer_url_of(machine), "existing", "old", initial_cluster))
             self.tell(f"etcd on {machine.id} {'starts' if machine.running else 'fails to start'}")
+
+    def kill_agent(self, name: InstanceId, after: float = 1.0) -> None:
+        if self.machines[name] in self.unmanaged:
+            raise Broken(f"an agent is started on the unmanaged {name}, which has none")
+        super().kill_agent(name, after)
 
     def is_unmanaged(self, member: Member) -> bool:
         return any(peer_url_of(each) in member.peer_urls for each in self.unmanaged)

@@ -54,7 +54,7 @@ class Repairs:
         return [each for each in owners if not each.exists and not self.sim.is_retired(each.volume)]
 
     def _lacks_its_process(self, machine: Machine) -> bool:
-        if isinstance(self.sim, MixedSim) and machine in self.sim.unmanaged:
+        if machine in self.sim.unmanaged:
             return machine.data is not None and not machine.running and machine.exit_code != 0
         is_attaching = isinstance(self.sim, KeptSim) and machine.id in self.sim.attaching | self.sim.handed_over
         return machine.up and machine.id not in self.sim.agents and not is_attaching
@@ -89,7 +89,7 @@ class Repairs:
     def _is_given_up(self, name: str) -> bool:
         """Only an instance with a fault is, and only if a backup exists."""
         machine, newest = self.sim.machines.get(name), max(self.sim.records, default=0)
-        if isinstance(self.sim, MixedSim) and machine in self.sim.unmanaged:
+        if machine in self.sim.unmanaged:
             return not machine.exists
         if machine is None or not any(each.generation == newest for each, _ in self.sim.sound_snapshots()):
             return False

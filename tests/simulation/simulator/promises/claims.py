@@ -311,6 +311,6 @@ def _exclude_what_is_gone(sim: Sim) -> None:
     names.update(() if lineage is None else map(str, lineage.gone))  # a snapshot may still list them
     for name in sorted(names):
         sim.exclude(InstanceId(name))
-    if isinstance(sim, MixedSim) and sim.unmanaged:
+    if sim.unmanaged:
         sim.exclude_unmanaged()
     sim.promises.written_once.clear()  # an operator may have excluded one already

@@ -117,7 +117,7 @@ class CommandPromises:
         """Take the operator's word that this instance, volume or member will never return."""
         sim = self.sim
         holders = [each.id for each in sim.machines.values() if each.data is not None and str(each.data.member) == name]
-        holders += [each.id for each in getattr(sim, "unmanaged", ())] if name == UNMANAGED else []
+        holders += [each.id for each in sim.unmanaged] if name == UNMANAGED else []
         sim.promises.excluded_ids.update((generation, each) for each in (name, *holders))
         sim.tell(f"{name} is excluded")
 
@@ -174,7 +174,7 @@ class CommandPromises:
         return any(each.revision == source.revision for each in since)
 
     def _stands_alone(self, record: GenerationRecord, alive: list[Lineage]) -> None:
-        for each in getattr(self.sim, "unmanaged", ()):
+        for each in self.sim.unmanaged:
             data = each.data
             is_member = data is not None and data.lineage in alive and data.member in data.lineage.members
             if is_member and each.running and not each.side:

@@ -100,7 +100,7 @@ class OperatorFaults(Walk):
     def type_recover_from(self) -> None:
         machine, names = self.any_machine(), [str(each) for each in self.sim.snapshot_names()]
         member = machine.client_urls[-1] if machine.running else f"{COPIES}{machine.id}"
-        unmanaged = [each.client_urls[-1] for each in getattr(self.sim, "unmanaged", ()) if each.running]
+        unmanaged = [each.client_urls[-1] for each in self.sim.unmanaged if each.running]
         source = self.random.choice(
             (*unmanaged, "latest", "latest", "empty", member, self.random.choice(names or ["latest"]))
         )

@@ -41,9 +41,6 @@ class HandoverFaults(Walk):
             each.one_zone = True
         super().begin()
 
-    def machines(self) -> list[Machine]:
-        return [each for each in super().machines() if each not in self.sim.unmanaged]
-
     def may_terminate(self, machine: Machine) -> bool:
         """A kept volume does not help: its member needs a quorum to move, and no recovery replaces that."""
         return self.may_lose(machine)
@@ -85,9 +82,8 @@ class HandoverFaults(Walk):
         self.random.choice(self.operators).begin(command)
 
     def _start_agent(self, machine: Machine) -> None:
-        if machine not in self.sim.unmanaged:
-            super()._start_agent(machine)
-        elif machine.data is not None:
+        super()._start_agent(machine)
+        if machine in self.sim.unmanaged and machine.data is not None:
             self.sim.start_unmanaged(machine)
 
     def mend(self, machine: Machine) -> None:

@@ -270,7 +270,8 @@ class Walk:
     def machines(self) -> list[Machine]:
         """Return the instances that exist, are not terminating, and are not about to be replaced for a hang."""
         there = (each for _, each in sorted(self.sim.machines.items()) if each.exists and not each.ending)
-        return [each for each in there if not each.unhealthy and each.hung_since is None]
+        in_fleet = (each for each in there if each not in self.sim.unmanaged)
+        return [each for each in in_fleet if not each.unhealthy and each.hung_since is None]
 
     def counted(self) -> list[Machine]:
         """Return those of `machines` that belong to a group."""
@@ -444,7 +445,7 @@ class Walk:
         self.lose()
 
     def _start_agent(self, machine: Machine) -> None:
-        if machine.up and machine.id not in self.sim.agents:
+        if machine.up and machine.id not in self.sim.agents and machine not in self.sim.unmanaged:
             self.sim.kill_agent(machine.id)
 
     def pause_agent(self) -> None:
