@@ -29,7 +29,7 @@ from agent.model.units import all_of, one_of
 
 
 def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
-    """Return the steps that end this outage, or no steps while the blockers may still end by themselves."""
+    """Return the steps that end this outage, or no steps while it may still end by itself."""
     # 1. An etcd that may still serve is to be examined, not excluded. A report's `sight` says whether it sees a leader.
     #    If that is UNKNOWN, its etcd runs and answers nothing. That counts as a hang, unless it keeps crashing.
     fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
@@ -42,6 +42,9 @@ def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
         return (repair(check, *hanging),)
     if disk_check := steps_beside_a_leader(fresh):
         return disk_check
+    # The wait for instances that EC2 has forgotten hides nothing. Otherwise `status` would promise a recovery at its
+    # end, and name the operator's step only then. The proof still waits for those instances after that step.
+    proof = replace(proof, blockers=tuple(blocker for blocker in proof.blockers if blocker not in proof.timed))
     if not _will_last(proof, crashing):
         return ()
 
@@ -55,7 +58,8 @@ def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
 
     # The cheapest loss comes first: a member whose data no instance has, then damaged data, and intact data last.
     if without_instance := _blockers(proof, BlockKind.NO_INSTANCE):
-        return (exclusion(without_instance, "every instance has reported, and none has that member's data"),)
+        effect = "every instance that EC2 knows has reported, and none has that member's data"
+        return (exclusion(without_instance, effect),)
     if damaged := _blocking_damage(with_data):
         return _steps_for_damage(damaged, with_data)
 

@@ -12,6 +12,8 @@ from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C, D
 
 ENDED = ex.instance(C, ex.InstanceState.TERMINATED)
+NEVER_STARTED = MemberEntry(ex.voter(D).id, "", (ex.peer(D),), is_learner=True)
+WITH_A_LEARNER = replace(ex.data_report(A, B, C), members=(ex.entry(A), ex.entry(B), ex.entry(C), NEVER_STARTED))
 
 
 def steps(*reports: Report, loses: bool = True) -> list[tuple[str, str, bool]]:
@@ -23,9 +25,7 @@ def steps(*reports: Report, loses: bool = True) -> list[tuple[str, str, bool]]:
 
 
 def test_a_member_that_never_started_is_excluded_by_its_id() -> None:
-    learner = MemberEntry(ex.voter(D).id, "", (ex.peer(D),), is_learner=True)
-    survivor = replace(ex.data_report(A, B, C), members=(ex.entry(A), ex.entry(B), ex.entry(C), learner))
-    assert steps(survivor, ex.empty_report(B)) == [("run", f"recover --exclude {learner.id}", False)]
+    assert steps(WITH_A_LEARNER, ex.empty_report(B)) == [("run", f"recover --exclude {NEVER_STARTED.id}", False)]
 
 
 def test_damaged_data_that_cannot_be_repaired_is_excluded_with_its_volume() -> None:
@@ -47,6 +47,28 @@ def test_voters_that_elect_no_leader_are_checked_before_the_shortest_log_is_excl
 def test_a_log_that_is_not_known_is_repaired_and_not_taken_for_the_shortest(position: object, other: Report) -> None:
     found = steps(other, ex.data_report(B, A, C, position=position))
     assert found == [("repair", B, False), ("run", "recover --exclude i-b", True)]
+
+
+@pytest.mark.parametrize(
+    ("reports", "first_steps"),
+    [
+        pytest.param((ex.data_report(A, B, C), ex.empty_report(B)), [], id="only the wait"),
+        pytest.param((ex.data_report(A, B, C), ex.data_report(B, A, C)), [("repair", (A, B))], id="electable"),
+        pytest.param((WITH_A_LEARNER, ex.empty_report(B)), [("run", ())], id="no instance"),
+    ],
+)
+def test_the_wait_for_a_forgotten_instance_hides_no_step(reports: tuple[Report, ...], first_steps: list) -> None:
+    listing = replace(ex.fleet(ex.instance(A), ex.instance(B)), unheard_of=frozenset({C}))
+    example = (
+        ex.a_lost_three(A)
+        .seeing(fleet=listing, reports=ex.fresh(*reports))
+        .remembering(ended_since={C: ex.A_MINUTE_AGO})
+    )
+    proof = judge_loss(*example.values)
+    assert [*proof.timers] == [C]
+
+    found = way_out(proof, example.observed, example.policy)
+    assert [(step.do, step.instances) for step in found[:1]] == first_steps
 
 
 def test_nothing_is_advised_while_a_blocker_may_end_by_itself() -> None:

@@ -50,18 +50,22 @@ def judge_loss(
         return Lost(facts.with_data, _evidence(facts, former), facts.excluded_ids, facts.fleet.forgotten)
 
     ended = frozenset(filter(facts.terminations.is_proven, facts.fleet.unheard_of))
-    return NotProven(blockers, former.instances, _timers(facts, blockers), ended)
+    timers = _timers(facts, blockers)
+    timed = frozenset(blocker for blocker in blockers if _instance_of(facts, blocker) in timers)
+    return NotProven(blockers, former.instances, timers, ended, timed)
 
 
 def _timers(facts: ProofFacts, blockers: Iterable[Blocked]) -> dict[InstanceId, datetime]:
     """Return when each blocking instance counts as terminated, if that is only a matter of time."""
-    subjects = (blocker.subject for blocker in blockers)
-    names = {
-        subject if isinstance(subject, str) else instance_of(subject, facts.record, facts.formed)
-        for subject in subjects
-    }
+    names = {_instance_of(facts, blocker) for blocker in blockers}
     silent = facts.fleet.forgotten.intersection(names).difference(facts.fresh)
     return {name: at for name in sorted(silent) if (at := facts.terminations.counts_as_terminated_at(name)) is not None}
+
+
+def _instance_of(facts: ProofFacts, blocker: Blocked) -> str:
+    """Return the blocker's subject, or its instance if it is a member. That is "" if the instance is unknown."""
+    subject = blocker.subject
+    return subject if isinstance(subject, str) else instance_of(subject, facts.record, facts.formed)
 
 
 def _evidence(facts: ProofFacts, former: Former) -> dict[str, Any]:

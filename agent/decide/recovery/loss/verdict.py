@@ -55,6 +55,7 @@ class NotProven:
     timers: Mapping[InstanceId, datetime] = frozendict()
     """When each blocking instance that EC2 does not know counts as terminated, by the monotonic clock."""
     ended: frozenset[InstanceId] = frozenset()  # the instances that EC2 does not know, and that count as terminated
+    timed: frozenset[Blocked] = frozenset()  # the blockers that end with `timers`
 
     @property
     def instances(self) -> set[str]:
