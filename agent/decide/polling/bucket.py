@@ -25,9 +25,9 @@ from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.handover import applying_to
 from agent.model.bucket.log_archive import ShippingState, check_every
 from agent.model.decision.tasks import TaskEnded, TaskRunning, blocking_task
-from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.cluster import MemberStatus
 from agent.model.host.disk import Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.memory import Memory
 from agent.model.observation import BucketUnsound, Observation, is_settled
 from agent.model.policy import Policy
@@ -288,8 +288,8 @@ def hold_every(observed: Observation, memory: Memory, policy: Policy) -> timedel
 
     # `release` names a member in the handover before it adds it. If that member is named like an instance, nothing else
     # shows that it has no agent, and `status` would say that its agent is down.
-    listed = observed.membership.members if isinstance(observed.membership, Membership) else ()
-    if any(member.id not in memory.bucket.members_at_handover_read for member in listed):
+    # While S3 is silent, that read would only add a timeout to each round.
+    if _has_a_member_newer_than_the_handover(observed, memory) and not is_cut_off(observed, memory):
         return policy.patient_interval
 
     is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
@@ -301,6 +301,14 @@ def hold_every(observed: Observation, memory: Memory, policy: Policy) -> timedel
         return policy.head_interval
 
     return HOLD_HEAD_INTERVALS * policy.head_interval
+
+
+def _has_a_member_newer_than_the_handover(observed: Observation, memory: Memory) -> bool:
+    # An agent without a voter reads the member list later in its round, so it goes by that of its last round.
+    of_last_round = memory.cluster.membership if memory.cluster.no_quorum_since is None else None
+    membership = known_or(observed.membership, of_last_round)
+    listed = () if membership is None else membership.members
+    return any(member.id not in memory.bucket.members_at_handover_read for member in listed)
 
 
 def restart_every(_observed: Observation, memory: Memory, _policy: Policy) -> timedelta | None:

@@ -35,7 +35,7 @@ from agent.model.etcd.cluster import Alarm, AlarmKind, Answers, Member
 from agent.model.etcd.members import MemberEntry
 from agent.model.hold import Hold, from_tag
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import NOT_ASKED, Unknown
+from agent.model.known import NOT_ASKED
 from agent.model.memory import remember
 from agent.model.memory.cluster import Progress
 from tests.kit.examples.cluster import (
@@ -304,12 +304,22 @@ class TestUpkeep:
 
         assert (is_due(seconds - 1), is_due(seconds)) == (False, True)
 
-    @pytest.mark.parametrize(("answer", "is_due"), [(NOT_ASKED, True), (TIMEOUT, True), (None, False)])
-    def test_a_new_member_has_the_handover_read_until_it_answers(self, answer: Unknown | None, is_due: bool) -> None:
-        grown = a_healthy_three().seeing(membership=membership(*OWN, voter(D)), handover=answer)
+    @pytest.mark.parametrize("has_a_voter", [True, False])
+    @pytest.mark.parametrize(
+        ("last_round", "is_due"),
+        [
+            pytest.param({"handover": NOT_ASKED}, True, id="unread"),
+            pytest.param({"handover": TIMEOUT}, True, id="its read failed"),
+            pytest.param({"handover": None}, False, id="read"),
+            pytest.param({"handover": TIMEOUT, "head": TIMEOUT}, False, id="S3 is silent"),
+        ],
+    )
+    def test_a_new_member_has_the_handover_read(self, last_round: dict, is_due: bool, has_a_voter: bool) -> None:
+        grown = a_healthy_three().seeing(membership=membership(*OWN, voter(D)), **last_round)
         memory = remember(grown.memory, grown.observed, grown.policy)
         memory = memory_with(memory, asked_at={"hold": NOW - timedelta(seconds=5)})
-        assert (Reads.HOLD in facts_to_read(grown.observed, memory, grown.policy)) is is_due
+        observed = grown.observed if has_a_voter else replace(grown.observed, membership=NOT_ASKED)
+        assert (Reads.HOLD in facts_to_read(observed, memory, grown.policy)) is is_due
 
 
 def is_rejected(example: Example) -> bool:
