@@ -28,6 +28,13 @@ def test_it_says_until_when_the_recovery_waits():
     assert exclusion.only_if == "you know that they are terminated, and cannot wait"
 
 
+def test_it_promises_no_recovery_that_needs_an_operator_too():
+    last = ex.manifest(members=(*ex.manifest().members, replace(UNNAMED, peer_urls=(ex.peer(A),))))
+    problem = first_problem(back_from_zero().seeing(manifest=last, served_manifest=last))
+    assert problem.detail == "a recovery also waits until 12:04:00 UTC for i-a, i-b and i-c, which EC2 does not know"
+    assert [step.command[1:] for step in problem.advice] == [("recover", "--exclude", str(UNNAMED.id))]
+
+
 def test_a_new_agent_calls_back_no_instance_before_it_has_asked_ec2():
     lost = an_old_loss()
     problem = first_problem(lost.seeing(fleet=replace(lost.observed.fleet, unheard_of=frozenset())))
