@@ -233,9 +233,8 @@ def test_a_demo_whose_agents_exit_shows_their_last_lines(
     python, folder = tmp_path / "python", tmp_path / "given"
     agent_fails = '[ "$3" != run ] || { echo "ImportError: planted" >&2; exit 1; }'
     as_this_script = f"import runpy, sys; sys.executable = '{python}'; runpy.run_module('$module', run_name='__main__')"
-    python.write_text(
-        f'#!/bin/sh\n{agent_fails}\nmodule=$2; shift 2\nexec {sys.executable} -c "{as_this_script}" "$@"\n'
-    )
+    others_run = f'module=$2; shift 2\nexec {sys.executable} -P -c "{as_this_script}" "$@"'
+    python.write_text(f'#!/bin/sh\n[ "$1" != -P ] || shift\n{agent_fails}\n{others_run}\n')
     python.chmod(0o755)
     folder.mkdir()
     (folder / "notes").touch()
