@@ -119,7 +119,7 @@ class Roster:
             return self.confirmed(observed.membership, observed.wall, round_, policy)
         # No quorum has answered. A list that a quorum has confirmed earlier is never replaced by an unconfirmed one.
         if self.confirmed_at is not None:
-            return self
+            return self._marked(applying_to(round_.memory.bucket.head, round_.memory.bucket.handover))
         # Most rounds do not read the handover, and its members must not come and go with them.
         if (last := last_known_members(replace(observed, handover=round_.memory.bucket.handover))) is None:
             return self
@@ -134,6 +134,12 @@ class Roster:
         formed = last.memory.bucket.formed
         is_unrecorded = formed is not None and formed.cluster_id != cluster_id
         return Roster(members, cluster_id, now, self._generation_of(cluster_id, last), is_unrecorded)
+
+    def _marked(self, handover: Handover | None) -> Roster:
+        """Mark the handover's members as unmanaged. It may have been read only after the last confirmed list."""
+        named = set() if handover is None else {member.id for member in handover.members}
+        members = (replace(member, is_unmanaged=True) if member.id in named else member for member in self.members)
+        return replace(self, members=tuple(members))
 
     def _generation_of(self, cluster_id: ClusterId | None, last: Round) -> int | None:
         """Return the number of the generation that has this cluster ID, or None if it is unknown.

@@ -116,6 +116,12 @@ def test_no_agent_replaces_a_silent_unmanaged_member() -> None:
     assert s.todo.endswith("`etcd-asg-agent etcdctl member remove 101`.")
 
 
+def test_a_handover_that_is_first_read_without_a_quorum_marks_its_members() -> None:
+    scene = scene_with(None, head=ex.record(A, B, C))
+    scene.quiet_round(B, membership=ex.SILENT, handover=entry(Phase.SHARED, Direction.RELEASE))
+    assert [each.instance for each in scene.summary().members if each.unmanaged] == ["i-0old", "old-1", "old-2"]
+
+
 def test_an_unmanaged_member_has_no_doctor() -> None:
     scene = scene_with(entry(Phase.SHARED))
     scene.unmanaged[url(OLD[0])] = replace(ex.status(A, leader=None), member_id=OLD[0].id)
