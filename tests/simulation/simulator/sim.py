@@ -333,8 +333,11 @@ class Sim:
                 self.reboot(name, wipe=machine.on_root, after=self.random.uniform(1, 10))
                 machine.lifecycle = "RootVolumeReplaced"
                 self.go_on_replacing(name)
+            elif before == "ReplacingRootVolume":
+                machine.lifecycle = "ReplacingRootVolume:Wait"
             else:
-                machine.lifecycle = "ReplacingRootVolume:Wait" if before == "ReplacingRootVolume" else "Pending:Wait"
+                machine.lifecycle = "Pending:Wait"
+                self.health.await_launch(machine)  # or an instance that hangs now would stay for ever
 
         if within is not None:
             self.after(self.random.uniform(0, within), step)
