@@ -28,7 +28,7 @@ from agent.model.aws.fleet import FleetDescription, Instance
 from agent.model.aws.partial_listing import described
 from agent.model.bucket.catalogue import is_continued, newest_snapshot, replay_base, unrecorded
 from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord, ReportedData, fresh_reports
-from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, is_unmanaged
+from agent.model.bucket.handover import UNMANAGED, Handover, applying_to
 from agent.model.bucket.kept_volumes import Ledger
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.bucket.member_instance import instance_of
@@ -43,7 +43,7 @@ from agent.model.etcd.versions import minor_of
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.host.tls import CertificateInUse, Port
-from agent.model.ids import ClientUrl, ClusterId, MemberId
+from agent.model.ids import ClientUrl, ClusterId, MemberId, is_foreign_name
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.memory.cluster import LONGEST_ROUND
@@ -77,13 +77,20 @@ MAX_INSTANCES = 24
 class KnownMember:
     """A member as the summary asks and shows it."""
 
-    id: MemberId
+    listed: Member | MemberEntry  # as the member list has it
     instance: str  # its instance's ID, or an unmanaged member's name; "" if it never started and no record names it
     address: str
     client_url: ClientUrl
-    is_learner: bool
     started: bool  # it has a name, from its own start or from the record that names it as an initial member
     is_unmanaged: bool
+
+    @property
+    def id(self) -> MemberId:
+        return self.listed.id
+
+    @property
+    def is_learner(self) -> bool:
+        return self.listed.is_learner
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,8 +125,9 @@ class Roster:
         if isinstance(observed.membership, Membership):
             return self.confirmed(observed.membership, observed.wall, round_, policy)
         # No quorum has answered. A list that a quorum has confirmed earlier is never replaced by an unconfirmed one.
+        # The handover may have been read only since then.
         if self.confirmed_at is not None:
-            return self._marked(applying_to(round_.memory.bucket.head, round_.memory.bucket.handover))
+            return replace(self, members=tuple(_with_handover(member, round_.memory) for member in self.members))
         # Most rounds do not read the handover, and its members must not come and go with them.
         if (last := last_known_members(replace(observed, handover=round_.memory.bucket.handover))) is None:
             return self
@@ -134,12 +142,6 @@ class Roster:
         formed = last.memory.bucket.formed
         is_unrecorded = formed is not None and formed.cluster_id != cluster_id
         return Roster(members, cluster_id, now, self._generation_of(cluster_id, last), is_unrecorded)
-
-    def _marked(self, handover: Handover | None) -> Roster:
-        """Mark the handover's members as unmanaged. It may have been read only after the last confirmed list."""
-        named = set() if handover is None else {member.id for member in handover.members}
-        members = (replace(member, is_unmanaged=True) if member.id in named else member for member in self.members)
-        return replace(self, members=tuple(members))
 
     def _generation_of(self, cluster_id: ClusterId | None, last: Round) -> int | None:
         """Return the number of the generation that has this cluster ID, or None if it is unknown.
@@ -171,23 +173,26 @@ def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> Know
     address = next((endpoint[0] for url in member.peer_urls if (endpoint := endpoint_of(ClientUrl(url)))), "")
     announced = member.client_urls if isinstance(member, Member) else ()
     instance = instance_of(member, memory.bucket.head, memory.bucket.formed)
-    client_url = policy.preferred(announced) if announced else policy.client_url(address)
-    handover = applying_to(memory.bucket.head, memory.bucket.handover)
     known = KnownMember(
-        id=member.id,
+        listed=member,
         instance=instance,
         address=address,
-        client_url=client_url,
-        is_learner=member.is_learner,
+        client_url=policy.preferred(announced) if announced else policy.client_url(address),
         started=bool(instance),
-        is_unmanaged=is_unmanaged(member, handover),
+        is_unmanaged=is_foreign_name(member.name),
     )
-    if handover is None or (named := handover.find(member)) is None:
+    return _with_handover(known, memory)
+
+
+def _with_handover(known: KnownMember, memory: Memory) -> KnownMember:
+    """Return the member as unmanaged if the handover names it, and otherwise unchanged."""
+    handover = applying_to(memory.bucket.head, memory.bucket.handover)
+    if handover is None or (named := handover.find(known.listed)) is None:
         return known
 
-    # The handover lists this member. Prefer the URL that it gives, because several unmanaged members may advertise the
-    # URL of one load balancer.
-    return replace(known, instance=member.name or named.name, client_url=named.client_url or client_url)
+    # Prefer the handover's URL, because several unmanaged members may advertise the URL of one load balancer.
+    client_url = named.client_url or known.client_url
+    return replace(known, instance=known.listed.name or named.name, client_url=client_url, is_unmanaged=True)
 
 
 # ---- The view

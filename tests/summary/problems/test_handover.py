@@ -116,9 +116,13 @@ def test_no_agent_replaces_a_silent_unmanaged_member() -> None:
     assert s.todo.endswith("`etcd-asg-agent etcdctl member remove 101`.")
 
 
-def test_a_handover_that_is_first_read_without_a_quorum_marks_its_members() -> None:
+@pytest.mark.parametrize("has_ids", [True, False])  # `release` names a member first, and records its ID after adding it
+def test_a_handover_that_is_first_read_without_a_quorum_marks_its_members(has_ids: bool) -> None:
     scene = scene_with(None, head=ex.record(A, B, C))
-    scene.quiet_round(B, membership=ex.SILENT, handover=entry(Phase.SHARED, Direction.RELEASE))
+    last = entry(Phase.SHARED, Direction.RELEASE)
+    if not has_ids:
+        last = replace(last, members=tuple(replace(each, id=None) for each in last.members))
+    scene.quiet_round(B, membership=ex.SILENT, handover=last)
     assert [each.instance for each in scene.summary().members if each.unmanaged] == ["i-0old", "old-1", "old-2"]
 
 
