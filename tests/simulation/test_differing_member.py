@@ -108,6 +108,25 @@ def test_a_restarted_member_is_compared_in_the_first_round_in_which_it_serves(be
     assert findings[0].keys() == {members(sim)[odd]}
 
 
+@pytest.mark.parametrize("offset", [-1, 1])
+def test_a_member_that_catches_up_after_a_crash_is_compared_before_it_ships(begin: Begin, offset: int) -> None:
+    """Its first answer to Status is from before the writes that it missed, and so fits any small difference."""
+    sim = archived(begin, 0)
+    odd = min(set(sim.live()) - {the_leader(sim)})
+    agent = sim.agents[odd]
+    crashes_into_a_difference(sim, odd, offset)
+    sim.run_until(lambda: agent.memory.etcd.serving_since is None, within=10)
+    findings = []
+
+    def note_them(_rule: str) -> None:
+        if agent.memory.etcd.serving_since:
+            findings.append(agent.memory.cluster.differing)
+
+    member, sim.after_round = members(sim)[odd], note_them
+    sim.run_until(lambda: bool(findings), within=30)
+    assert findings[0].keys() == {member}
+
+
 @pytest.mark.parametrize("offset", [-3, 30])
 def test_a_snapshot_that_it_took_unnoticed_is_replaced(begin: Begin, offset: int) -> None:
     sim = backed_up(begin, 0)
@@ -290,7 +309,9 @@ def test_the_right_member_stays_although_a_voter_has_got_the_wrong_leaders_datab
     sim.machines[leader].data.revision_offset = 3
     sim.purge_log(leader)
     sim.heal(behind)
-    sim.run_until(lambda: len(with_wrong_data(sim)) == 2, within=20)
+    # A look before the copy would still find a majority with the right data, and name the leader.
+    sim.agents[right].wakes_at = max(sim.agents[right].wakes_at, sim.now + timedelta(seconds=2))
+    sim.run_until(lambda: len(with_wrong_data(sim)) == 2, within=2)
     if unseen == "the copy restarts":
         sim.kill_etcd(behind)  # that resets its count of the databases that it has received
     for name in sim.live() if unseen == "agents restart" else ():

@@ -60,7 +60,7 @@ def with_member_check(clients: Clients, before: Observation, memory: Memory, pol
     if learners := learner_starts_wanted(observed, memory):
         observed = with_learner_starts(clients, observed, learners, policy)
         before = replace(before, learner_starts=observed.learner_starts)  # the memory needs them even if all is well
-    observed = with_comparison(clients, observed, memory, policy)
+    observed = with_comparison(clients, observed, memory, policy, is_new=is_new)
 
     # A follower's occasional check is discarded if all is well. Otherwise the series at the agent's `/metrics` that
     # derive from the answers would appear and disappear with each check. `unrecovered` has the members that were
@@ -100,25 +100,30 @@ def with_others(clients: Clients, observed: Observation, memory: Memory, policy:
     )
 
 
-def with_comparison(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
+def with_comparison(
+    clients: Clients, observed: Observation, memory: Memory, policy: Policy, *, is_new: bool
+) -> Observation:
     """Add a comparison of the members' revisions, if it can prove something new, or a member is known to differ.
 
     A write during a Status call can leave its answer with a revision that does not belong to its raft index. So the
     members are asked a second time, and a contradiction or an agreement counts only if the second answer proves it.
 
-    Call this after `with_others`, and only if the member list is known.
+    Call this after `with_others`, and only if the member list is known. `is_new`: the local etcd has not served yet.
     """
     assert isinstance(observed.membership, Membership)
     members = observed.membership.members
-    first = observed.answers.of.values()
+    urls = answering_urls(observed, policy)
+    ask_again = partial(_ask_again, clients, observed.membership, urls)
+
+    # A new etcd may have answered before it caught up, which it has done for the member list. An answer that is 10
+    # entries behind hides a difference of up to 10 revisions, and the shipper would then state the wrong revision.
+    first = ask_again() if is_new else observed.answers.of.values()
     glance = at_a_glance(members, first)
     findings, agreement = memory.cluster.differing, memory.cluster.agreement
     may_agree = glance.is_unanimous() and agreement.is_due(glance.voters, observed.now)
     if not findings and not glance.differing() and not may_agree:
         return observed
 
-    urls = answering_urls(observed, policy)
-    ask_again = partial(_ask_again, clients, observed.membership, urls)
     if not may_agree and agreement.members.isdisjoint(findings):
         return replace(observed, comparison=compare(members, first, ask_again()))
 

@@ -90,6 +90,12 @@ MUTANTS = (
         never("with_member_check", "is_new"),
     ),
     Mutant(
+        "a-restarted-member-is-compared-before-it-has-caught-up",
+        "The writes that it missed hide its difference, and it ships a chunk that no replay can reach.",
+        "test_a_member_that_catches_up_after_a_crash_is_compared_before_it_ships",
+        never("with_comparison", "is_new"),
+    ),
+    Mutant(
         "the-lead-goes-to-a-member-that-differs",
         "The leader's successor copies the wrong data, which then has the majority.",
         SPREADING,
