@@ -145,7 +145,7 @@ def assert_the_ports_are_open(reader: Reader) -> None:
     assert admitted("prod-etcd") == {2379, 2380, 2381, 9379}
     assert admitted("app") == {2379}
     assert admitted("prom") == {2381, 9379}
-    assert admitted("ops") == {2379, 9379}
+    assert admitted("ops") == {2379, 2380, 9379}
 
 
 def wait_scraped(reader: Reader) -> None:

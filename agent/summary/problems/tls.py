@@ -160,9 +160,8 @@ def of_rotation(evidence: Evidence) -> Iterator[Problem]:
         prepare = repair(f"give each undeclared client a certificate of CA {new}", by_hand=issue)
         is_prepared, effect = "all clients have had one for two days", f"certificates of CA {old} are then refused"
 
-    # The command must reach the peer port, which is usually open only to members.
     effect = f"{effect}; {AS_OPERATOR}"
-    rotate = run((PROGRAM, "tls", "rotate"), evidence.instance, effect=effect, only_if=is_prepared, as_operator=True)
+    rotate = run((PROGRAM, "tls", "rotate"), effect=effect, only_if=is_prepared, as_operator=True)
     yield Kind.ROTATION.problem(f"a CA rotation is under way: {state}", degrades=False).advising(prepare, rotate)
 
 

@@ -164,7 +164,9 @@ def test_a_rotation_is_shown_by_the_agent_that_is_furthest(scene: Scene, issuer:
     assert s.verdict == f"Healthy, but a CA rotation is under way: {state}."
     assert f"`etcd-asg-agent tls {verb}" in s.todo
     # A script takes the steps without a condition, and must not shut clients out.
-    assert [step.command[1:] for step in s.advice if step.only_if] == [("tls", "rotate")]
+    (rotate,) = (step for step in s.advice if step.only_if)
+    assert rotate.command[1:] == ("tls", "rotate")
+    assert not rotate.instances  # an operator's credentials belong on the operators' machine
     assert scene.exported() == set()
 
 
