@@ -46,6 +46,7 @@ module "production" {
   image_id                  = "%(image)s"
   size                      = 1
   load_balancer             = false
+  alarm_topic_arns          = []
   root_device               = "/dev/xvda"
   wait_for_capacity_timeout = "0"
 }
