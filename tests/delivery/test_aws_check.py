@@ -10,7 +10,7 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import timedelta
@@ -125,11 +125,18 @@ def keys_below(folder: Path) -> list[Path]:
     return [each for each in files if b"PRIVATE KEY" in each.read_bytes()]
 
 
-def report_of(lab: Lab, folder: Path, code: int, *words: str, **environment: str) -> str:
-    """Run the check to its end, which must have this exit code and leave nothing. Killed, it would leave no key."""
+def report_of(
+    lab: Lab, folder: Path, code: int, *words: str, meanwhile: Callable[[Check], None] | None = None, **environment: str
+) -> str:
+    """Run the check to its end, which must have this exit code and leave nothing. Killed, it would leave no key.
+
+    `meanwhile` is called when the first scenario's client begins to write.
+    """
     before, check = inventory(lab), Check(lab, folder, *words, **environment)
     check.answer("yes\n")
     wait_until(lambda: check.has_said("the client writes") or check.process.poll() is not None, 1800, "a scenario", 1)
+    if meanwhile is not None:
+        meanwhile(check)
     keys_meanwhile = keys_below(folder)
     assert check.process.wait() == code, check.log.read_text()
     assert keys_meanwhile == []
@@ -193,8 +200,11 @@ def test_it_lives_its_whole_life_and_leaves_nothing(lab: Lab, tmp_path: Path) ->
 
 @pytest.mark.tier("release")
 def test_it_fails_on_a_planted_loss_of_writes_and_leaves_nothing(lab: Lab, tmp_path: Path) -> None:
-    with lab.injecting(**CHUNK_UPLOADS, status=500):
-        report = report_of(lab, tmp_path, 1, "--only=total-loss", TF_VAR_load_balancer="false")
+    def fail_all_backups(check: Check) -> None:
+        with lab.injecting(**CHUNK_UPLOADS, status=500), lab.injecting(service="s3", match="/snapshots/", status=500):
+            wait_until(lambda: check.has_said("three voters serve again"), 300, "the loss of all instances", 1)
+
+    report = report_of(lab, tmp_path, 1, "--only=total-loss", meanwhile=fail_all_backups, TF_VAR_load_balancer="false")
     assert "# AWS check: failed" in report
     assert "are gone, such as /app/total-loss/" in report
     assert f"| {Assumption.STAYS_CLOSED} | not tried (passed on the emulator) |" in report
