@@ -28,7 +28,7 @@ from agent.declared_clients.parameters import ClientParameters
 from agent.etcd.auth import Login
 from agent.etcd.client import EtcdClient
 from agent.model.bucket.client_record import ClientPlace, ClientRecord, ClientRecords
-from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord, is_new_cluster
 from agent.model.etcd.accounts import Accounts
 from agent.model.etcd.credentials import ROOT
 from agent.model.faults import Refused, try_read
@@ -98,7 +98,7 @@ class ClientKeeper:
     def _keep_accounts(self, declared: Sequence[Declaration], accounts: Accounts, head: GenerationRecord) -> bool:
         """Make etcd's accounts match the list, and return whether authentication is on."""
         # During a change of mode, clients of the other mode may be connected, and they have no users.
-        is_new = not self.mode_changes and plan.is_new_cluster(head, self.etcd.status(self.endpoint).revision)
+        is_new = not self.mode_changes and is_new_cluster(head, self.etcd.status(self.endpoint).revision)
         steps = plan.account_steps(declared, accounts, is_new=is_new)
         for step in steps:
             self._take(step)

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 
 from agent.declared_clients.declarations import MARK, Declaration
 from agent.model.bucket.client_record import RENEWALS_IN_A_LIFE, ClientPlace, ClientRecords
-from agent.model.bucket.generation import FIRST_GENERATION, GenerationRecord
+from agent.model.bucket.generation import UNWRITTEN_REVISION
 from agent.model.etcd.accounts import Account, Accounts, KeyAccess, KeyRange
 from agent.model.etcd.credentials import ROOT
 from agent.model.host.certificates import BACKDATE
@@ -20,9 +20,6 @@ LIFE = timedelta(days=365)
 
 TRIAL_BELOW = timedelta(minutes=5)
 """A `tls.life` below this is only of use in a test. The clients' certificates are then renewed that often too."""
-
-UNWRITTEN_REVISION = 1
-"""The revision of an etcd in which no key was ever written. The accounts' revision begins there too."""
 
 
 # ---- etcd's accounts -------------------------------------------------------------------------------------------------
@@ -79,11 +76,6 @@ class EnableAuthentication:
 
 
 Step = AddUser | DeleteUser | AddRole | DeleteRole | GrantRole | RevokeRole | Permit | Forbid | EnableAuthentication
-
-
-def is_new_cluster(head: GenerationRecord, revision: int) -> bool:
-    """Return whether this is a first generation that the agents have formed, and in which no key was ever written."""
-    return head.generation == FIRST_GENERATION and head.began_empty and revision == UNWRITTEN_REVISION
 
 
 def has_declared_users(accounts: Accounts) -> bool:

@@ -8,9 +8,7 @@ import pytest
 from agent.declared_clients import plan
 from agent.declared_clients.declarations import Declaration
 from agent.model.bucket.client_record import ClientPlace, ClientRecord
-from agent.model.bucket.generation import ADOPTED, Cause
 from agent.model.etcd.accounts import Account, Accounts, KeyAccess, KeyRange
-from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW
 
 APP = Declaration("app", "1", prefixes=(b"/app/",))
@@ -88,14 +86,6 @@ def test_a_new_cluster_gets_authentication_first(accounts: Accounts, first: list
 def test_no_other_cluster_gets_authentication() -> None:
     assert steps(Accounts(revision=1), APP, is_new=False) == CREATION
     assert steps(Accounts(revision=1), is_new=True) == []
-
-
-def test_only_an_unwritten_first_generation_of_the_agents_is_new() -> None:
-    first = cluster.record(cluster.A)
-    assert plan.is_new_cluster(first, 1)
-    assert not plan.is_new_cluster(first, 2)
-    assert not plan.is_new_cluster(replace(first, generation=2), 1)
-    assert not plan.is_new_cluster(replace(first, cause=Cause(ADOPTED, {})), 1)
 
 
 # ---- the files

@@ -11,10 +11,11 @@ from tests.kit.lab.auth_switch import wait_settled
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import agent_status, wait_until
 from tests.kit.lab.instance_role import KMS_KEY, denials
+from tests.kit.lab.log_archive import CHUNK_UPLOADS, kill_at_once
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.own_authority import Client, by_operator, issue, tls_status
 from tests.kit.lab.recover_command import recover
-from tests.kit.lab.recovery import PACE, UNDER_LOAD, on_machine, root
+from tests.kit.lab.recovery import PACE, UNDER_LOAD, manifests, on_machine, root, wait_formed, wait_snapshot
 from tests.kit.releases import CHECKOUT, Release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -82,6 +83,26 @@ def test_clients_are_served_from_the_start_through_a_restore_and_a_rotation(make
     assert "a declared client's files were published" in shown
     assert password not in shown
     assert "PRIVATE KEY" not in shown
+
+
+@pytest.mark.tier("release")
+def test_authentication_outlasts_an_early_loss_while_the_log_archive_fails(make_lab: MakeLab, tmp_path: Path) -> None:
+    lab = make_lab(instances=0, settings=SETTINGS | {"snapshots": {"interval": "1h"}}, pace=PACE)
+    lab.fault(**CHUNK_UPLOADS, status=500)
+    lab.scale(1)
+    wait_snapshot(lab, 1)
+    declare(lab, app=APP)
+    wait_until(lambda: published(lab, "app"), 120, "the client's files")
+    app = Client(lab, fetch(lab, "app", tmp_path / "app"), "client")
+
+    # One snapshot may have begun before the switch, so wait for the one with this key.
+    revision, _ = wait_until(lambda: app.put("/app/a"), 30, "a write")
+    wait_until(lambda: any(each["revision"] >= revision for each in manifests(lab, 1)), 60, "a snapshot with the key")
+    kill_at_once(lab, *lab.instances())
+
+    wait_formed(lab, 2, 120)
+    wait_until(lambda: app.put("/app/b"), 60, "a write after the recovery", 1)
+    assert "permission denied" in app.etcdctl("get", "/other/a").stderr
 
 
 @pytest.mark.tier("release")

@@ -8,7 +8,7 @@ After an idle period, the last snapshot is old for every voter. So the same dela
 Otherwise all voters would stream the same database at once.
 
 A long interval is safe only because the log archive has the writes in between. While the archive fails to store them,
-the interval is at most the default.
+the interval is at most the default. It is shorter still until a new cluster's accounts are in a snapshot.
 
 A generation without a snapshot has no backup of its writes. So the leader, the one voter that is sure to run, takes the
 first at once, and the others wait only about as long as that takes.
@@ -22,7 +22,7 @@ from collections.abc import Collection
 from datetime import timedelta
 
 from agent.decide.situation import Situation
-from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord, is_new_cluster
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.ids import MemberId
 from agent.model.known import Unknown
@@ -36,6 +36,9 @@ FIRST_SNAPSHOT_TURN = timedelta(seconds=10)
 LATER_SNAPSHOT_TURN = timedelta(seconds=150)
 """The same for any later snapshot, unless half an interval is shorter. It does not grow with a long interval, because
 an upgrade may be waiting for a fresh snapshot."""
+
+NEW_CLUSTER_INTERVAL = timedelta(seconds=10)
+"""The interval while only the log archive could have a new cluster's accounts, and does not protect them."""
 
 TURN_PER_GB = timedelta(minutes=1)
 """A large database makes both turns longer. Otherwise several voters would stream it at once."""
@@ -127,6 +130,22 @@ def interval_in_force(observed: Observation, memory: Memory, policy: Policy, del
     """
     # This is when the archive last had every write. None: the archive is off, or this member does not serve.
     protected_at = memory.snapshots.archive_protected_at
+    is_protected = protected_at is not None and observed.now - protected_at <= NEW_CLUSTER_INTERVAL + delay
+    if _may_lack_authentication(memory, policy) and not is_protected:
+        return min(policy.snapshot_interval, NEW_CLUSTER_INTERVAL)
+
     if protected_at is None or observed.now - protected_at <= policy.archive_overdue_after + delay:
         return policy.snapshot_interval
     return min(policy.snapshot_interval, DEFAULT_SNAPSHOT_INTERVAL)
+
+
+def _may_lack_authentication(memory: Memory, policy: Policy) -> bool:
+    """Return whether the newest snapshot may be from before the agents switched authentication on.
+
+    They do that for declared clients, which need their CA, and only before the first write. A recovery from such a
+    snapshot alone would let every client read and write all keys. Any snapshot with a key is later.
+    """
+    head, manifest = memory.bucket.head, memory.snapshots.manifest
+    if head is None or manifest is None or policy.tls_mode != "ca":
+        return False
+    return is_new_cluster(head, manifest.name.revision)

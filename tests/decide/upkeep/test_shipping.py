@@ -28,6 +28,7 @@ from tests.kit.examples.cluster import (
     a_fenced_member,
     a_healthy_three,
     a_learner,
+    a_snapshot,
     a_stopped_member,
     client,
     for_each,
@@ -39,7 +40,7 @@ from tests.kit.examples.cluster import (
     status,
 )
 from tests.kit.examples.log_archive import SERIES, header, replay_of
-from tests.kit.examples.snapshots import TAKE, with_newest_snapshot
+from tests.kit.examples.snapshots import TAKE, with_newest_snapshot, with_snapshots
 
 HEALTHY = a_healthy_three(C)
 OF_C = Assignment(
@@ -201,11 +202,16 @@ def test_a_late_initial_member_reads_its_generations_snapshot_soon() -> None:
 def daily(state: Shipping, minutes_old: float = 5, seen_by: InstanceId = B, lasted: int = 61) -> Example:
     """Snapshots are a day apart. The shipper has had this state for `lasted` seconds."""
     example = with_newest_snapshot(minutes_old, seen_by=seen_by).seeing(shipping=state)
+    return having_lasted(example, lasted).with_policy(snapshot_interval=timedelta(days=1))
+
+
+def having_lasted(example: Example, lasted: int) -> Example:
     memory = example.memory.snapshots
     for now in (NOW - timedelta(seconds=lasted), NOW):
         memory = memory.after(replace(example.observed, now=now), record(A), None)
-    example = example.remembering(manifest=memory.manifest, archive_protected_at=memory.archive_protected_at)
-    return example.with_policy(snapshot_interval=timedelta(days=1))
+    return example.remembering(
+        manifest=memory.manifest, archive_protected_at=memory.archive_protected_at, behind_since=memory.behind_since
+    )
 
 
 def saved(state: ShippingState, seconds_ago: int, series: Series = SERIES) -> Shipping:
@@ -250,3 +256,37 @@ def test_a_short_interval_stays_while_the_archive_fails() -> None:
 def test_a_long_join_is_no_failure_of_the_archive() -> None:
     joining = a_learner().seeing(shipping=Shipping(ShippingState.WAITING))
     assert joining.memory.snapshots.after(joining.observed, record(A), None).archive_protected_at is None
+
+
+# ---- a new cluster's first snapshot may lack its authentication
+
+
+def new_cluster(
+    state: Shipping, seconds_old: int = 10, revision: int = 1, lasted: int = 11, seen_by: InstanceId = B
+) -> Example:
+    """The cluster has its own CA. Its shipper has had this state for `lasted` seconds."""
+    name = snapshot_name(revision, minutes_ago=seconds_old / 60)
+    example = with_snapshots(a_snapshot(name), seen_by=seen_by).seeing(manifest=manifest(name), shipping=state)
+    return having_lasted(example, lasted).with_policy(issues_certificates=True)
+
+
+@for_each(
+    switched_off=new_cluster(Shipping()),
+    denied=new_cluster(DENIED),
+    failing=new_cluster(saved(ShippingState.FAILING, 11)),
+    the_next_voter=new_cluster(DENIED, seconds_old=160, lasted=161, seen_by=C),
+)
+def test_a_snapshot_without_keys_is_soon_followed_while_the_archive_does_not_protect(example: Example) -> None:
+    assert example.action == TAKE
+    assert snapshots_every(*example.values) == example.policy.patient_interval
+
+
+@for_each(
+    the_archive_works=new_cluster(saved(ShippingState.STANDBY, 5)),
+    it_has_a_key=new_cluster(DENIED, revision=2),
+    it_is_recent=new_cluster(DENIED, seconds_old=9),
+    no_client_can_be_declared=new_cluster(DENIED).with_policy(issues_certificates=False),
+    the_next_voter_waits=new_cluster(DENIED, seconds_old=159, lasted=161, seen_by=C),
+)
+def test_a_new_cluster_takes_no_other_early_snapshot(example: Example) -> None:
+    assert example.action == NoAction()

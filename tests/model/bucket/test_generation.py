@@ -6,9 +6,9 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.formation.first_generation import record_of
-from agent.model.bucket.generation import REWRITTEN, Cause, GenerationRecord
+from agent.model.bucket.generation import ADOPTED, REWRITTEN, Cause, GenerationRecord, is_new_cluster
 from agent.model.ids import GenerationNumber
-from tests.kit.examples.cluster import NOW, next_record, ready_to_restore
+from tests.kit.examples.cluster import NOW, A, next_record, ready_to_restore, record
 
 HEAD = next_record()
 
@@ -40,3 +40,11 @@ def test_a_writer_whose_clock_is_behind_still_begins_above_the_last_generation(a
 def test_an_index_near_the_end_of_rafts_numbers_is_invalid() -> None:
     with pytest.raises(ValueError, match="least_index"):
         GenerationRecord.from_json(replace(HEAD, least_index=2**64 - 5).to_json())
+
+
+def test_only_an_unwritten_first_generation_of_the_agents_is_new() -> None:
+    first = record(A)
+    assert is_new_cluster(first, 1)
+    assert not is_new_cluster(first, 2)
+    assert not is_new_cluster(replace(first, generation=2), 1)
+    assert not is_new_cluster(replace(first, cause=Cause(ADOPTED, {})), 1)

@@ -85,6 +85,12 @@ MUTANTS = (
         returns("_archive_protected_at", "None"),
     ),
     Mutant(
+        "a-new-cluster-keeps-a-snapshot-without-authentication",
+        "If the log archive fails and all disks are lost, every client may then read and write all keys.",
+        "test_a_snapshot_without_keys_is_soon_followed_while_the_archive_does_not_protect",
+        returns("_may_lack_authentication", "False"),
+    ),
+    Mutant(
         "snapshots-expire-by-a-cached-record",
         "A voter of a replaced generation expires the snapshot that its successor restores.",
         "tests/decide/test_polling.py",
