@@ -117,8 +117,8 @@ def _why_it_is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedS
     if archive_needs_snapshot(observed, observed.manifest):
         return "the log archive has started from scratch, and needs a snapshot to be replayed on"
 
-    # The interval in force is shorter than the configured one only while the log archive is overdue. `timedelta(0)`
-    # asks for the interval of the first voter, which does not wait for its turn.
+    # The interval in force is shorter than the configured one only while the log archive does not protect the writes.
+    # `timedelta(0)` asks for the interval of the first voter, which does not wait for its turn.
     is_old = f"the last snapshot is {duration(age)} old"
     if interval_in_force(observed, s.memory, s.policy, timedelta(0)) < s.policy.snapshot_interval:
         return f"{is_old}, and the log archive does not protect the writes"
