@@ -39,6 +39,9 @@ def outlasts_a_second_fault(walk: Walk) -> None:
     # A scale-in must be over. Else more kept volumes than instances remain, and the agents ask an operator for one.
     if _has_a_leaving_member(sim):
         sim.run_until(lambda: not _has_a_leaving_member(sim) and sim.whole(), WITHIN)
+    # The agents boot no instance that may have a replaced generation's data. The next snapshot ends that doubt.
+    if _has_a_member_in_doubt(sim):
+        sim.run_until(lambda: not _has_a_member_in_doubt(sim), WITHIN)
     lost_earlier = sim.acknowledged() - sim.kept()
     there = walk.counted()
     # The walk scales in by healthy instances alone. Unlike AWS, it would keep such a surplus, which blocks each launch.
@@ -65,6 +68,16 @@ def outlasts_a_second_fault(walk: Walk) -> None:
 
 def _has_a_leaving_member(sim: Sim) -> bool:
     return any(each.ending for each in sim.serving(sim.current()).values())
+
+
+def _has_a_member_in_doubt(sim: Sim) -> bool:
+    """Return whether a member's instance is older than the record, and neither that nor the snapshot names it."""
+    record = sim.newest()
+    named = {*record.founders}
+    if any(name.generation == record.generation for name, _ in sim.sound_snapshots()):
+        named |= {member.name for member in sim.newest_manifest().members}
+    older = (each for each in sim.serving(sim.current()).values() if each.launched_at <= record.created_at)
+    return any(each.id not in named for each in older)
 
 
 def _strike(sim: Sim, machine: Machine, *, stops: bool) -> None:
