@@ -64,7 +64,7 @@ def test_an_instance_starts_in_its_terminating_hook_once_it_has_stopped(
     cloud.aws("ec2").stop_instances(InstanceIds=[name])
     with pytest.raises(Refused, match="IncorrectInstanceState") as raised:
         peer.start_instance(name)
-    assert raised.value.unknown.why is UnknownReason.FAILED
+    assert raised.value.unknown.why is UnknownReason.OURS
 
     wait_state(cloud, other, "Terminating:Wait")
     wait_until(lambda: cloud.instance(name).state == "stopped", 60, "the stop")
