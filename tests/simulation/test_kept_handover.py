@@ -50,7 +50,7 @@ def test_status_asks_for_an_instance_if_the_only_voter_of_the_group_has_left_its
     zone = sim.machines[only_one].zone
     sim.zones.remove(zone)
     lose(sim, only_one)
-    replace_the_lost(sim)
+    replace_the_lost(sim, within=0)
     sim.run(60)
     (step,) = sim.agents[sim.live()[0]].summary().advice
     assert (step.do, step.zone) == ("launch", zone)
