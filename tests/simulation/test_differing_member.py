@@ -127,6 +127,28 @@ def test_a_member_that_catches_up_after_a_crash_is_compared_before_it_ships(begi
     assert findings[0].keys() == {member}
 
 
+def test_a_restarted_member_ships_nothing_until_its_own_read_has_let_it_be_compared(begin: Begin) -> None:
+    """Its agent gets the member list through another member meanwhile, and counts it as serving."""
+    sim = archived(begin, 0)
+    odd = min(set(sim.live()) - {the_leader(sim)})
+    agent, machine, leader = sim.agents[odd], sim.machines[odd], members(sim)[the_leader(sim)]
+    crashes_into_a_difference(sim, odd, 1)
+    sim.run_until(lambda: agent.memory.etcd.serving_since is None, within=10)
+    assignments = []
+
+    def fail_its_reads_until_it_serves(_rule: str) -> None:
+        machine.stuck = machine.running and agent.memory.etcd.serving_since is None
+        machine.answers, machine.followed = machine.running, leader
+        assignments.append(agent.shipper.assignment)
+
+    sim.after_round = fail_its_reads_until_it_serves
+    sim.run_until(lambda: agent.memory.etcd.serving_since is not None, within=30)
+    assert machine.ip not in agent.last.observation.membership.via
+    sim.run_until(lambda: machine.ip in agent.last.observation.membership.via, within=30)
+    assert agent.memory.cluster.differing.keys() == {members(sim)[odd]}
+    assert not any(assignments)
+
+
 @pytest.mark.parametrize("offset", [-3, 30])
 def test_a_snapshot_that_it_took_unnoticed_is_replaced(begin: Begin, offset: int) -> None:
     sim = backed_up(begin, 0)

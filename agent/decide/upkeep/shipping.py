@@ -6,6 +6,7 @@ long each waits before it takes over from another.
 """
 
 from dataclasses import replace
+from datetime import datetime
 
 from agent.decide.upkeep.backup_turns import backup_turn
 from agent.model.bucket.catalogue import replay_base
@@ -63,7 +64,13 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
     #    etcd, it has every write. If it is another member, the time of the last such read is kept.
     endpoint = policy.client_url(observed.me.private_ip)
     is_current = observed.membership.via == endpoint
-    last_current_at = None if before is None else before.current_at
+    current_at: datetime | None
+    if is_current:
+        current_at = observed.now
+    elif before is not None:
+        current_at = before.current_at
+    else:
+        return None  # a restarted member is compared with the others only once its own read has worked
 
     # A snapshot, whether stored or only begun here, can start a series of chunks only in its own generation.
     snapshot = replay_base(head, memory.snapshots.manifest, memory.snapshots.listed)
@@ -78,7 +85,7 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
         snapshot=snapshot,
         begun=before.begun if before is not None and before.generation == head.generation else None,
         snapshot_stored_at=None if snapshot is None else memory.snapshots.stored_at(snapshot.name),
-        current_at=observed.now if is_current else last_current_at,
+        current_at=current_at,
         is_current=is_current,
     )
 

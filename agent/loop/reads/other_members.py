@@ -52,7 +52,9 @@ def with_member_check(clients: Clients, before: Observation, memory: Memory, pol
 
     always = needs_every_status(before, memory, policy)
     # Most members that differ do so after a crash. So compare when etcd begins to serve, before it makes any backup.
-    is_new = memory.etcd.serving_since is None
+    # It may have counted as serving on a member list from another member, and no comparison is made in such a round.
+    last = memory.cluster.membership
+    is_new = memory.etcd.serving_since is None or last is None or last.via != before.membership.via
     if not (always or is_new or polls_other_members(before, memory)):
         return before
 
@@ -108,7 +110,7 @@ def with_comparison(
     A write during a Status call can leave its answer with a revision that does not belong to its raft index. So the
     members are asked a second time, and a contradiction or an agreement counts only if the second answer proves it.
 
-    Call this after `with_others`, and only if the member list is known. `is_new`: the local etcd has not served yet.
+    Call this after `with_others`, and only if the member list is known. `is_new`: the local etcd has just caught up.
     """
     assert isinstance(observed.membership, Membership)
     members = observed.membership.members

@@ -109,7 +109,7 @@ def test_an_untested_bucket_does_not_stop_the_shipping() -> None:
 def test_a_read_through_another_member_does_not_show_that_this_one_has_caught_up() -> None:
     example = HEALTHY.seeing(membership=replace(HEALTHY.observed.membership, via=client(A)))
     assert assignment(*example.values, OF_C) == replace(OF_C, is_current=False)
-    assert assignment(*example.values, None) == replace(OF_C, current_at=None, is_current=False)
+    assert assignment(*example.values, None) is None
 
 
 @for_each(

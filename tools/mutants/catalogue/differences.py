@@ -96,6 +96,12 @@ MUTANTS = (
         never("with_comparison", "is_new"),
     ),
     Mutant(
+        "a-failed-first-read-spares-a-member-the-comparison",
+        "It counts as serving on another member's list, and then ships without having been compared.",
+        "test_a_restarted_member_ships_nothing_until_its_own_read_has_let_it_be_compared",
+        never("with_member_check", "via"),
+    ),
+    Mutant(
         "the-lead-goes-to-a-member-that-differs",
         "The leader's successor copies the wrong data, which then has the majority.",
         SPREADING,
