@@ -146,8 +146,15 @@ def test_a_member_that_was_cut_off_dates_the_writes_that_it_has_missed_to_the_cu
     alone = a_follower(sim)
     for name in {*sim.live()} - {alone}:
         sim.stop_agent(name)
-    sim.run(60)
+    sim.run(30)
+    sim.raft.idle = True  # so its log ends where the archive does, and its shipper sees nothing to ship
+    sim.run(30)
+
+    # Cut it off just after a step of its shipper, so that a round has noticed the cut before the next step.
+    stepped_at = sim.agents[alone].shipper.state().saved_at
+    sim.run_until(lambda: sim.agents[alone].shipper.state().saved_at != stepped_at, within=20)
     sim.isolate(alone)
+    sim.raft.idle = False
     sim.run(120)
     sim.heal(alone)
     sim.run_until(lambda: sim.agents[alone].shipper.assignment.is_current, within=10)

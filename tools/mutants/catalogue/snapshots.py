@@ -91,6 +91,12 @@ MUTANTS = (
         returns("_may_lack_authentication", "False"),
     ),
     Mutant(
+        "a-member-that-is-cut-off-counts-all-writes-as-saved",
+        "Its shipper finds nothing to ship, and `status` then understates what the loss of all disks would lose.",
+        "test_a_member_that_was_cut_off_dates_the_writes_that_it_has_missed_to_the_cut",
+        always("_Progress.note_saved", "is_current"),
+    ),
+    Mutant(
         "snapshots-expire-by-a-cached-record",
         "A voter of a replaced generation expires the snapshot that its successor restores.",
         "tests/decide/test_polling.py",
