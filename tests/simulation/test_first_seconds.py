@@ -259,13 +259,15 @@ def test_without_its_first_chunk_a_first_generation_is_not_replaced_by_an_empty_
 def test_members_that_lack_the_first_entries_begin_the_archive_with_a_snapshot(begin: Begin) -> None:
     sim = begin(0, 3, archive_interval=1)
     sim.keep_busy()
-    sim.run_until(lambda: 1 in sim.records, within=60)
-    sim.run_until(lambda: sim.lineage_of(sim.newest()) is not None, within=60)
-    while not sim.archive.of(1):
+
+    def purge_the_first_entry(_rule: str) -> None:
         for machine in sim.machines.values():
             if machine.data is not None:
                 machine.data.purged_before = 2
-        sim.run(0.05)
+
+    sim.after_round = purge_the_first_entry  # so also after the round that starts an etcd, before it can ship
+    sim.run_until(lambda: bool(sim.archive.of(1)), within=60)
+    sim.after_round = lambda _rule: None
     assert sim.archive.of(1)[1].chunk.header.first_index > 1
     sim.run_until(lambda: bool(snapshots(sim)), within=60)
     loses_nothing(sim)
