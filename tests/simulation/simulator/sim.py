@@ -865,11 +865,11 @@ class Sim:
 
     def swap_the_value(self, revision: int, times: int = 1) -> None:
         """Let clients compare and swap the value of this revision. The members with a wrong one skip those writes."""
-        lineage = self.current()
-        wanted = lineage.committed.revision + times
-        was_idle, self.raft.idle = self.raft.idle, False
-        self.run(10 * times, until=lambda: lineage.committed.revision >= wanted)
-        self.raft.idle = was_idle
+        # Nothing runs in between: an agent would see a revision that a wrong member never has, and then a lower one.
+        if (leader := self.raft.leader(self.current())) is None:
+            return
+        self.raft.append_alone(leader, times)
+        self.raft.probe(leader)
         for machine in self.machines.values():
             if machine.data is not None and revision in machine.data.wrong_values:
                 machine.data.revision_offset -= times
