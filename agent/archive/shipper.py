@@ -308,9 +308,10 @@ class Shipper:
         pause = self._standby_wait(job.turn)
         assert progress.header is not None, "an agent stands by for the writer of a chunk"
 
-        # 1. The member has applied nothing beyond the archive. So an idle cluster costs no request.
+        # 1. The member had applied nothing beyond the archive in the last round. So an idle cluster costs no request.
+        #    That says nothing about the writes since that round, which a dead shipper leaves unsaved.
         if progress.awaited_index is None and job.applied_index == progress.header.end.index:
-            progress.note_saved(job, now)
+            progress.note_saved(job, job.current_at)
             return pause
 
         # 2. Look in the archive for the entry that was noted at the last step.

@@ -1,9 +1,11 @@
 """What status says of clients and of a loss of all disks is true, and the checks in `claims` notice if it is not."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
+from agent.model.bucket.log_archive import ShippingState
 from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.summary.values import Health
 from agent.summary.wording import impact
@@ -162,6 +164,17 @@ def test_a_member_that_was_cut_off_dates_the_writes_that_it_has_missed_to_the_cu
     while sim.agents[alone].shipper.state().newest == shipped:
         assert claims.look(alone, recovers=False).backups.unsaved_seconds >= 120
         sim.run(1)
+
+
+@pytest.mark.tier("push")
+def test_a_standby_counts_no_write_since_its_last_round_as_saved(watched):
+    sim, _ = watched(archive_interval=1)
+    sim.raft.idle = True
+    sim.run(20)
+    agent = next(each for each in sim.agents.values() if each.shipper.state().state is ShippingState.STANDBY)
+    agent.wakes_at = sim.now + timedelta(seconds=30)
+    sim.run(20)
+    assert agent.shipper.state().saved_at == agent.last.observation.now
 
 
 def restart_with_a_slow_clock(sim, name):
