@@ -14,12 +14,13 @@ are known from their views, because the bucket may be unreadable then.
 from collections.abc import Collection, Sequence
 from datetime import timedelta
 
+from agent.decide.lifecycle.revival.hindrances import Delay
 from agent.decide.lifecycle.revival.progress import Progress
 from agent.model.bucket.revival import Boot
 from agent.model.units import all_of, counted, one_of
 from agent.summary.evidence import Evidence
 from agent.summary.values import Problem
-from agent.summary.views import BootAttempt, Revivals
+from agent.summary.views import AgentView, BootAttempt, Revivals
 
 CURRENT_FOR = timedelta(minutes=2)
 """Without a quorum, the agents read the attempts every few seconds. An older read may be of an earlier outage."""
@@ -98,7 +99,11 @@ def planned_starts(evidence: Evidence) -> tuple[str, ...]:
     return _current(evidence).planned
 
 
-def kept_in_their_hooks(evidence: Evidence) -> set[str]:
-    """Return the instances whose terminating hooks an agent keeps waiting, because a failure delays their boot."""
+def kept_in_their_hooks(evidence: Evidence) -> dict[str, Delay]:
+    """Return the instances whose terminating hooks an agent keeps waiting, each with what delays its boot."""
     current = (view for view in evidence.views if evidence.now - view.at <= CURRENT_FOR)
-    return {name for view in current for name in view.keeps_hooks_of}
+    return {name: _delay_in(view) for view in current for name in view.keeps_hooks_of}
+
+
+def _delay_in(view: AgentView) -> Delay:
+    return Delay(view.keeps_hooks_for) if view.keeps_hooks_for in Delay else Delay.FAILING_CALLS

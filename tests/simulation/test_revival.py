@@ -14,7 +14,7 @@ from tests.simulation.scenes.scenarios import alert_of
 from tests.simulation.simulator.boots import Fate
 from tests.simulation.simulator.fakes.fake_services import Faults
 from tests.simulation.simulator.production import as_in_production
-from tests.simulation.simulator.second_faults import SecondFault
+from tests.simulation.simulator.second_faults import RARELY, Pause, SecondFault, give_all_agents
 from tools.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
 from tools.bench.outages import served_from
 
@@ -121,6 +121,33 @@ def test_the_disks_outlast_a_fault_that_is_longer_than_their_hooks(fault: Fault,
     assert_nothing_is_lost(sim)
 
 
+def test_rare_failed_reads_keep_no_instance_that_is_stuck_in_stopping() -> None:
+    sim = struck(2, Fault.STOPPED)
+    give_all_agents(sim, flaky=RARELY)
+    for victim in sim.victims:
+        victim.state = InstanceState.STOPPING
+
+    sim.run_until(lambda: len(sim.records) == 2, within=13 * 60)
+
+    assert not sim.boots.heartbeats
+
+
+def test_an_invalid_manifest_delays_no_boot() -> None:
+    sim = ModelledSim(0, AUTOSCALING["hung_grace"], life=())
+    sim.run_until(lambda: len(list(sim.sound_snapshots())) > 1, within=900)
+    manifest = sim.newest_manifest().name.manifest_key
+    sim.struck_at = sim.elapsed
+    sim.strike(3, Fault.STOPPED)
+    sim.store(manifest, "{")
+    sim.promises.written_once.pop(manifest, None)
+
+    sim.run_until(lambda: sim.boots.accepted == once_each(sim), within=5 * 60)
+
+    assert not sim.boots.heartbeats
+
+
+
+
 def test_a_start_is_repeated_if_its_agent_dies_after_the_claim() -> None:
     sim = struck(3, Fault.STOPPED)
     claims = f"assembly/revivals/000001/{sim.victims[0].id}.json"
@@ -180,6 +207,25 @@ def test_a_deliberate_stop_is_not_undone(intent: str) -> None:
 
     assert sim.victims[0].state is InstanceState.STOPPED
     assert sim.victims[0].id not in sim.boots.calls
+
+
+@pytest.mark.parametrize("pause", only(list(Pause), Pause.HOLD))
+def test_a_pause_keeps_the_disks_that_a_failure_has_kept(pause: Pause) -> None:
+    sim = ModelledSim(0, AUTOSCALING["hung_grace"], life=())
+    SecondFault.S3_DENIES_WRITES.begin(sim)
+    sim.run(60)
+    sim.struck_at = sim.elapsed
+    sim.strike(3, Fault.STOPPED)
+    sim.run(240)
+
+    pause.begin(sim)
+    sim.run(30)
+    SecondFault.S3_DENIES_WRITES.end(sim)
+    sim.run(700)
+    assert not sim.boots.calls
+    pause.end(sim)
+
+    assert_nothing_is_lost(sim)
 
 
 def test_an_instance_that_an_operator_has_just_started_is_not_rebooted() -> None:

@@ -21,7 +21,16 @@ from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.hung_instances import listing
 from tests.kit.examples.prerequisites import LAUNCHING
-from tests.kit.examples.revivals import after, claimed, in_hooks, revival, two_hung, two_stopped, without_the_bucket
+from tests.kit.examples.revivals import (
+    after,
+    claimed,
+    in_hooks,
+    revival,
+    two_hung,
+    two_stopped,
+    with_group,
+    without_the_bucket,
+)
 from tests.summary.scene import DONE, Scene
 
 DENIAL = Unknown(UnknownReason.DENIED, "ec2:StartInstances was denied")
@@ -90,7 +99,11 @@ def test_no_start_is_announced_in_a_group_without_a_terminating_hook() -> None:
 
 
 def with_heartbeats(example, outcome=Outcome.DONE):
-    example = without_the_bucket(example)
+    """EC2 lacks the capacity to boot the instances."""
+    return with_hooks_kept(tried(example, answer=BootAnswer.REFUSED, age_seconds=5), outcome)
+
+
+def with_hooks_kept(example, outcome=Outcome.DONE):
     for name in (B, C):
         example = after(example, HeartbeatHookOf(name, example.observed.fleet.find(name).group), outcome)
     return example
@@ -111,6 +124,27 @@ def test_kept_hooks_are_stated_with_their_limit_and_the_command_that_ends_the_wa
     assert end.by_hand[:6] == ("aws", "ec2", "terminate-instances", "--instance-ids", B, C)
     assert end.may_lose_writes
     assert "AWS deletes" not in found.todo
+
+
+@pytest.mark.parametrize(
+    ("example", "cause"),
+    [
+        (two_stopped().seeing(hold=Hold("alice", "a look", NOW)), "a hold"),
+        (with_group(two_stopped(), replaces=False), "a suspended process of the group"),
+        (without_the_bucket(two_stopped()), "a failure"),
+    ],
+)
+def test_what_delays_the_boot_is_named(example, cause) -> None:
+    found = summary(with_hooks_kept(example))
+    assert any(f"{cause} delays the boot, so the agents keep" in problem.detail for problem in found.problems)
+    assert "AWS deletes" not in found.todo
+
+
+def test_the_kept_instances_are_not_given_up_while_the_recovery_would_wait_for_another() -> None:
+    example = with_heartbeats(two_stopped()).seeing(reports=ex.fresh(ex.empty_report(D)))
+    found = summary(example)
+    assert "a recovery would also wait for i-a" in found.problems[0].detail
+    assert all(A in step.instances for step in found.advice if step.do is Do.TERMINATE)
 
 
 def test_heartbeats_that_fail_leave_the_deadline_to_the_operator() -> None:

@@ -296,11 +296,20 @@ def hold_every(observed: Observation, memory: Memory, policy: Policy) -> timedel
     if not is_normal:
         return policy.patient_trouble_interval
 
+    # A hold keeps the disks of a lost quorum, so it must be known before their terminating hooks time out.
+    if without_a_cluster(observed, memory, policy) and _may_lose_a_disk(memory):
+        return policy.patient_trouble_interval
+
     # The outage may be a handover that this agent has not read yet, which has moved the quorum to unmanaged members.
     if may_prove_a_loss(observed, memory, policy):
         return policy.head_interval
 
     return HOLD_HEAD_INTERVALS * policy.head_interval
+
+
+def _may_lose_a_disk(memory: Memory) -> bool:
+    fleet = memory.ec2.known_fleet
+    return fleet is not None and any(instance.awaits_its_end for instance in fleet.instances)
 
 
 def _has_a_member_newer_than_the_handover(observed: Observation, memory: Memory) -> bool:

@@ -6,7 +6,7 @@ lifecycle hooks and disarming alarms.
 
 Not suspended:
 - Restarting a stopped etcd on its own data. A hold must not turn a crash into an outage.
-- Snapshots, restore tests, reports and heartbeats.
+- Snapshots, restore tests, reports and heartbeats. Without a quorum, a hold itself is a reason for those heartbeats.
 - Fencing. A member that a newer generation has replaced must never serve.
 
 The hold of `recover` also stops etcd, and keeps it stopped (see `agent.decide.recovery.write_stop`).

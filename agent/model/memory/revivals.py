@@ -4,22 +4,15 @@ A boot needs facts of its own round. These older ones only say whose terminating
 (`agent.decide.lifecycle.revival.hooks`). A quorum or a new generation clears them.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from agent.model.bucket.generation import Exclusion
 from agent.model.bucket.revival import Revival
 from agent.model.known import Unknown, known_or
+from agent.model.memory.attempts import Attempt
+from agent.model.memory.failing_calls import FailingCalls
 from agent.model.observation import Observation
-
-NEEDED_FOR_A_BOOT = frozenset(
-    {
-        *("head", "formed", "fleet", "reports", "revivals", "volumes"),
-        *("snapshots", "manifest", "log_archive"),  # whether members still store backups
-        *("exclusions", "hold", "handover"),  # whether an operator is at work
-    }
-)
-"""The facts of which no read may have failed in the round of a boot."""
 
 
 @dataclass(frozen=True)
@@ -29,19 +22,21 @@ class RevivalMemory:
     exclusions: tuple[Exclusion, ...] = ()
     revivals: tuple[Revival, ...] = ()  # with their ages at `revivals_read_at`
     revivals_read_at: datetime | None = None
-    read_failed_at: datetime | None = None  # the last round in which a read of `NEEDED_FOR_A_BOOT` failed
+    failing: FailingCalls = field(default_factory=FailingCalls)
 
     def after(self, observed: Observation) -> RevivalMemory:
         if not isinstance(observed.membership, Unknown):
             return RevivalMemory()
 
-        has_failed = not NEEDED_FOR_A_BOOT.isdisjoint(observed.failed_reads())
         return RevivalMemory(
             exclusions=known_or(observed.exclusions, self.exclusions),
             revivals=known_or(observed.revivals, self.revivals),
             revivals_read_at=self.revivals_read_at if isinstance(observed.revivals, Unknown) else observed.now,
-            read_failed_at=observed.now if has_failed else self.read_failed_at,
+            failing=self.failing.after(observed),
         )
+
+    def after_attempt(self, attempt: Attempt) -> RevivalMemory:
+        return replace(self, failing=self.failing.after_attempt(attempt))
 
     def revivals_at(self, now: datetime) -> tuple[Revival, ...]:
         """Return the revivals with the ages that they have by now, unless an agent has replaced them."""

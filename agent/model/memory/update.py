@@ -108,7 +108,8 @@ def remember_hold(memory: Memory, observed: Observation) -> Memory:
     if observed.hold == NOT_ASKED:
         return memory
     polling = replace(memory.polling, asked_at={**memory.polling.asked_at, "hold": observed.now})
-    return replace(memory, polling=polling, bucket=memory.bucket.with_hold_from(observed))
+    bucket = memory.bucket.with_hold_from(observed)
+    return replace(memory, polling=polling, bucket=bucket, revivals=memory.revivals.after(observed))
 
 
 def remember_probe(memory: Memory, observed: Observation) -> Memory:
@@ -132,6 +133,7 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
         cluster=memory.cluster.after_attempt(attempt),
         etcd=memory.etcd.after_attempt(attempt),
         recovery=memory.recovery.after_rule(decision.rule, head, memory.polling.as_of or now, now),
+        revivals=memory.revivals.after_attempt(attempt),
         tasks=memory.tasks.after_attempt(attempt),
         routing=memory.routing.after_attempt(attempt),
     )

@@ -10,7 +10,8 @@ from agent.model.bucket.generation import GenerationRecord, LeaderView
 from agent.model.bucket.kept_volumes import Ledger
 from agent.model.bucket.revival import Boot, BootAnswer, Revival
 from agent.model.bucket.snapshot import Manifest
-from agent.model.decision.actions import BootInstance, ClaimRevival, FileReport, HeartbeatHookOf, NoteRevival, Outcome
+from agent.model.decision.actions import BootInstance, ClaimRevival, HeartbeatHookOf, NoteRevival, Outcome
+from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
@@ -30,8 +31,6 @@ START_SHOWS_WITHIN_SECONDS = 60
 """EC2 lists a started instance with a new launch time by then."""
 
 REBOOT_BEGINS_WITHIN_SECONDS = 300
-
-RECENT_FAILURE_SECONDS = 600
 
 
 def check_claim_revival(action: ClaimRevival, observed: Observation, memory: Memory) -> tuple[str, ...]:
@@ -88,6 +87,12 @@ def check_heartbeat_hook_of(action: HeartbeatHookOf, observed: Observation, memo
     is_given_up = instance is not None and (instance.is_stopped or instance.healthy is False or instance.awaits_its_end)
     call_has_failed = last is not None and _has_failed_to_boot(last, instance)
 
+    # On hold no recovery runs, so a heartbeat prolongs nothing.
+    tags = [] if fleet is None else [group.hold for group in fleet.groups] + [one.hold for one in fleet.instances]
+    is_held = any(isinstance(hold, Hold) for hold in (known_or(observed.hold, memory.bucket.hold), *tags))
+    is_suspended = fleet is not None and any(not group.replaces for group in fleet.groups)
+    is_delayed = is_held or is_suspended or call_has_failed or bool(memory.revivals.failing.calls)
+
     # How long a boot waits for the next backup depends on the settings, which no check reads.
     is_untried = exists(observed.revivals).proven and (last is None or last.age_seconds >= LAPSES_AFTER_SECONDS)
     is_too_early = is_untried and _hook_ends_soon(action.instance, observed)
@@ -95,8 +100,8 @@ def check_heartbeat_hook_of(action: HeartbeatHookOf, observed: Observation, memo
         no_quorum_answers=not seen.has_quorum(observed).proven,
         its_group_may_have_given_it_up=is_given_up or (instance is not None and "fleet" in observed.failed_reads()),
         it_is_not_excluded=action.instance not in excluded,
-        its_boot_was_neither_made_nor_denied=last is None or call_has_failed or _proves_no_boot(last),
-        something_delays_its_boot=call_has_failed or _has_failed_lately(observed, memory) or is_too_early,
+        its_boot_was_neither_made_nor_denied=is_held or last is None or call_has_failed or _proves_no_boot(last),
+        something_delays_its_boot=is_delayed or is_too_early,
     )
 
 
@@ -130,13 +135,6 @@ def _has_failed_to_boot(revival: Revival, instance: Instance | None) -> bool:
     if revival.answer is BootAnswer.NONE:
         return revival.previous is BootAnswer.REFUSED or _is_stopped_as_before(revival, instance)
     return revival.answer in (BootAnswer.REFUSED, BootAnswer.WITHDRAWN, BootAnswer.INVALID)
-
-
-def _has_failed_lately(observed: Observation, memory: Memory) -> bool:
-    """Return whether a read, or a write to the bucket, has failed in the last minutes."""
-    write = memory.attempts.last_at(FileReport | ClaimRevival | NoteRevival, Outcome.REFUSED, Outcome.MAYBE)
-    failed_at = [at for at in (write, memory.revivals.read_failed_at) if at is not None]
-    return any((observed.now - at).total_seconds() < RECENT_FAILURE_SECONDS for at in failed_at)
 
 
 def _may_follow(claim: Revival, revival: Revival, observed: Observation) -> bool:

@@ -3,8 +3,10 @@
 from dataclasses import replace
 
 from agent.decide.lifecycle.revival.candidates import boots_wanted
-from agent.decide.lifecycle.revival.hooks import heartbeat_for, hindered_boots
+from agent.decide.lifecycle.revival.hindrances import Delay
+from agent.decide.lifecycle.revival.hooks import ending_disks, heartbeat_for
 from agent.decide.lifecycle.revival.progress import revival_states
+from agent.decide.situation import Situation
 from agent.decide.table import build_situation
 from agent.model.aws.fleet import InstanceState
 from agent.model.known import Unknown, known_or
@@ -35,13 +37,15 @@ def revivals_fact(observed: Observation, memory: Memory, policy: Policy) -> Revi
     return Revivals(observed.wall, head.generation, attempts, tuple(sorted(planned)))
 
 
-def kept_hooks(observed: Observation, memory: Memory, policy: Policy) -> tuple[str, ...]:
-    """Return the instances whose hooks this agent keeps waiting for a boot. Its last heartbeat must have arrived."""
-    situation = build_situation(observed, memory, policy)
-    hindered = () if situation is None else hindered_boots(situation)
-    waiting = (instance for instance in hindered if instance.awaits_its_end)  # the others may have no hook
-    heartbeats = {instance.id: memory.attempts.last(heartbeat_for(instance)) for instance in waiting}
-    return tuple(name for name, last in heartbeats.items() if last is not None and last.done)
+def kept_hooks(s: Situation) -> dict[str, Delay]:
+    """Return the instances whose hooks this agent keeps waiting for a boot, each with what delays that boot."""
+    kept: dict[str, Delay] = {}
+    for instance, hindrance in ending_disks(s).items():
+        # An instance that was not last listed as terminating may have no hook. And the heartbeat must have arrived.
+        heartbeat = s.memory.attempts.last(heartbeat_for(instance))
+        if isinstance(hindrance, Delay) and instance.awaits_its_end and heartbeat is not None and heartbeat.done:
+            kept[instance.id] = hindrance
+    return kept
 
 
 def _starts_ahead(observed: Observation, memory: Memory, policy: Policy) -> set[str]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.decide.lifecycle.requested_restart import what_it_would_apply, why_it_would_stay_down, why_not_now
+from agent.decide.lifecycle.revival.hindrances import Delay
 from agent.decide.lifecycle.signs_of_life import backups_have_ceased
 from agent.decide.recovery.exclusions import excluded_ids
 from agent.decide.recovery.loss import Lost, NotProven
@@ -211,6 +212,9 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
     # With a quorum, the last report is of an outage that has ended, and says nothing about the present data.
     is_damaged = not has_quorum and report is not None and report.data is ReportedData.DAMAGED
 
+    situation = None if has_quorum else build_situation(observed, memory, policy)
+    kept = {} if situation is None else kept_hooks(situation)
+
     # The memory has monotonic times. `dated`, or adding `clock_step`, turns them into wall times.
     return views.AgentView(
         cluster=policy.cluster,
@@ -251,7 +255,8 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         differing=_differing(observed, memory),
         differing_copies=observed.disk.differing_copies if isinstance(observed.disk, Disk) else (),
         defragmentation=_waiting_defragmentation(observed, memory, policy),
-        keeps_hooks_of=kept_hooks(observed, memory, policy),
+        keeps_hooks_of=tuple(kept),
+        keeps_hooks_for=next(iter(kept.values()), Delay.FAILING_CALLS).value,
     )
 
 

@@ -30,6 +30,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from agent.model.aws.fleet import LIVE
 from agent.model.aws.prerequisites import GroupLaunch, Prerequisites
 from agent.model.decision.advice import Advice, Do, Step, run, terminate_hung
 from agent.model.known import known_or
@@ -71,14 +72,15 @@ def with_ends_of_disks(problem: Problem, summary: Summary, evidence: Evidence) -
         return problem
 
     at_stake = silent - {row.instance for row in summary.members if row.volume}  # a kept volume is not deleted
-    at_stake -= kept_in_their_hooks(evidence)
+    at_stake -= kept_in_their_hooks(evidence).keys()
     machines = (machine for machine in evidence.machines if machine.instance in at_stake)
     return problem.advising(*with_deadline(problem.advice, machines, evidence.now, evidence.prerequisites))
 
 
-def with_kept_hooks(problem: Problem, evidence: Evidence) -> Problem:
+def with_kept_hooks(problem: Problem, summary: Summary, evidence: Evidence) -> Problem:
     """Return the problem with the hooks that the agents keep waiting, for how long they can, and how to end that."""
-    names = sorted(kept_in_their_hooks(evidence))
+    delays = kept_in_their_hooks(evidence)
+    names = sorted(delays)
     if not names:
         return problem
 
@@ -87,16 +89,27 @@ def with_kept_hooks(problem: Problem, evidence: Evidence) -> Problem:
     if len(hooks) == len(names):
         limit = f"until about {timestamp(min(map(_latest_end, hooks)), evidence.now)}"
     whose = f"{'hook' if len(names) == 1 else 'hooks'} of {all_of(names)}"
-    kept = (
-        f"a failure delays the boot, so the agents keep the terminating {whose} waiting. AWS allows that {limit}. "
-        "`aws ec2 terminate-instances` ends the wait, and deletes the data there"
-    )
+    cause = delays[names[0]].cause
+    kept = f"{cause} delays the boot, so the agents keep the terminating {whose} waiting. AWS allows that {limit}"
 
-    # While the bucket fails, no recovery could follow that step. So `terminations.py` then leaves it out.
-    effect = "the agents then recover"
-    end = terminate_hung(*names, effect=effect, only_if="you cannot wait", may_lose_writes=True)
+    # The recovery would still wait for another silent instance, so the termination would only delete disks.
+    if others := sorted(_blocking_for_long(summary, evidence).difference(names)):
+        waits = f"a recovery would also wait for {all_of(others)}"
+        return problem.reworded(problem.headline, "; ".join(filter(None, (problem.detail, kept, waits))))
+
+    # `terminations.py` leaves this step out during a hold, and while anything else would stop that recovery.
+    end = terminate_hung(*names, effect="the agents then recover", only_if="you cannot wait", may_lose_writes=True)
     problem = problem.reworded(problem.headline, "; ".join(filter(None, (problem.detail, kept))))
     return problem.advising(*problem.advice, replace(end, has_deadline=True))
+
+
+def _blocking_for_long(summary: Summary, evidence: Evidence) -> set[str]:
+    """Return the silent instances that block the proof of loss, and that will neither report nor end by themselves."""
+    booting = {row.instance for row in summary.members if row.booting_until is not None}
+    staying = {machine.instance for machine in evidence.machines if machine.state in LIVE and not machine.is_to_end}
+    answering = {view.instance for view in evidence.views}
+    blocking = {name for proof in evidence.proofs for name in proof.waits_for}
+    return (blocking & staying) - booting - answering
 
 
 def _latest_end(hook: Hook) -> datetime:

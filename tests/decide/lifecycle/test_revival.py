@@ -47,6 +47,7 @@ START_B, REBOOT_B = STOPPED.action_as(ClaimRevival), HUNG.action_as(ClaimRevival
 HOLD = Hold("alice", "a look", NOW)
 (GROUP,) = STOPPED.observed.fleet.groups
 SURVIVOR, OWN = cluster.data_report(A, B, C), cluster.empty_report(D)
+INVALID = Unknown(UnknownReason.MALFORMED, "no JSON")
 SERVING = {"state": InstanceState.RUNNING, "lifecycle": "InService", "healthy": True}
 DENIED = Unknown(UnknownReason.DENIED, "UnauthorizedOperation")
 
@@ -91,6 +92,7 @@ def test_a_stopped_member_is_started_and_a_hung_one_rebooted() -> None:
     instances_without_members_are_silent=with_reports(
         listing(listing(STOPPED, E, **SERVING), A, **SERVING), replace(OWN, members=cluster.data_report(B, C).members)
     ),
+    the_newest_manifest_is_invalid=STOPPED.seeing(manifest=INVALID),
     the_last_chunk_is_old=with_chunk(HUNG, 60),
     it_reported_minutes_ago=HUNG.seeing(
         reports=(*HUNG.observed.reports, *cluster.fresh(cluster.data_report(B, A, C), age_seconds=61))
@@ -187,6 +189,9 @@ def test_only_an_instance_that_its_group_has_given_up_is_booted(example: Example
         STOPPED, replace(SURVIVOR, sight=LeaderView.UNKNOWN), OWN
     ),
     the_others_may_be_a_quorum=with_reports(listing(STOPPED, C, **SERVING), OWN),
+    only_the_invalid_manifest_may_name_a_quorum=with_reports(
+        listing(listing(STOPPED, E, **SERVING), A, **SERVING), OWN
+    ).seeing(manifest=INVALID),
     the_next_snapshot_is_not_overdue=HUNG.seeing(snapshots=(cluster.a_snapshot(age_seconds=200),)),
     an_operator_has_just_started_it=listing(HUNG, B, launched_at=NOW - timedelta(minutes=2)),
     status_still_advises_to_wait_for_its_boot=listing(HUNG, B, launched_at=NOW - timedelta(minutes=4)),
@@ -337,6 +342,7 @@ def test_a_call_without_an_effect_is_repeated_after_a_pause(answer: BootAnswer, 
 @pytest.mark.parametrize("hold", [None, HOLD])
 def test_a_claim_whose_call_was_not_made_in_time_is_withdrawn(hold: Hold | None) -> None:
     example = after(claimed(STOPPED, age_seconds=30), HeartbeatHookOf(B, GROUP.name)).seeing(hold=hold)
+    example = after(example, HeartbeatHookOf(C, GROUP.name))
     assert example.action_as(NoteRevival).answered.answer is BootAnswer.WITHDRAWN
 
 

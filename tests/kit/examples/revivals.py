@@ -10,6 +10,7 @@ from agent.model.decision.actions import Action, BootInstance, ClaimRevival, Dec
 from agent.model.ids import InstanceId, Nonce
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import remember_result
+from agent.model.memory.failing_calls import LASTS_AFTER
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, Example, instance
 from tests.kit.examples.hung_instances import listing, two_hang
 
@@ -75,7 +76,30 @@ def in_hooks(example: Example, timeout_seconds: int = 600) -> Example:
     return example
 
 
+def later(example: Example, seconds: float) -> Example:
+    now = example.observed.now + timedelta(seconds=seconds)
+    return example.seeing(now=now).remembering(heartbeat_at=now)  # that of its own hook
+
+
+def for_a_while(example: Example) -> Example:
+    """Return the example after this round, as if its failures had begun long enough ago to count."""
+    example = example.after_round()
+    failing = example.memory.revivals.failing
+    assert failing.calls
+    return example.remembering(failing=replace(failing, since=NOW - LASTS_AFTER))
+
+
 def without_the_bucket(example: Example) -> Example:
-    """Return the example after a round that has read nothing from S3."""
+    """Return the example after rounds that have read nothing from S3."""
     unread = dict.fromkeys(("reports", "revivals", "exclusions", "volumes", "hold", "handover"), NOT_ASKED)
-    return example.seeing(head=TIMEOUT, **unread).after_round()
+    return for_a_while(example.seeing(head=TIMEOUT, **unread))
+
+
+def after_reading(example: Example, **facts: Any) -> Example:
+    """Return the example after a round that has read these facts, and then rounds without the bucket."""
+    return without_the_bucket(example.seeing(**facts).after_round())
+
+
+def with_group(example: Example, **changes: Any) -> Example:
+    fleet = example.observed.fleet
+    return example.seeing(fleet=replace(fleet, groups=(replace(fleet.groups[0], **changes),)))

@@ -614,6 +614,8 @@ class Sim:
 
     def store_hold(self, text: str) -> None:
         is_held = Hold.from_json(text) is not None
+        if self.held_since is not None and not is_held:
+            self.boots.promises.released_at = self.now
         self.held_since = (self.held_since or self.now) if is_held else None
         self.objects["hold.json"] = (text, self.now)
         self.tell(f"the cluster is {'held' if is_held else 'released'}")

@@ -55,7 +55,7 @@ MUTANTS = (
         "a-boot-ignores-the-operator",
         "An instance is started that an operator has stopped on purpose.",
         VALUES,
-        returns("is_deliberate", "False"),
+        returns("_is_deliberate", "False"),
         sets("_check_boot", "no_hold_is_set_now", "True"),
     ),
     Mutant(
@@ -69,7 +69,7 @@ MUTANTS = (
         "an-instance-without-a-member-is-started",
         "An instance of a replaced generation runs again.",
         VALUES,
-        always("boots_wanted", "instance.id in votes"),
+        returns("may_have_a_member", "True"),
         returns("revival._is_named", "True"),
     ),
     Mutant(
@@ -123,7 +123,37 @@ MUTANTS = (
         "no-hook-is-kept-while-the-bucket-fails",
         "The group deletes the only disks with the writes that no backup has.",
         "test_the_disks_outlast_a_fault_that_is_longer_than_their_hooks",
-        returns("hooks._has_just_failed", "False"),
+        never("what_hinders", "failing.lasts"),
+    ),
+    Mutant(
+        "a-hold-ends-the-heartbeats",
+        "An operator who pauses the agents loses the only disks with the last writes.",
+        "test_a_pause_keeps_the_disks_that_a_failure_has_kept",
+        replaces("what_hinders", "Delay.HOLD", "None"),
+    ),
+    Mutant(
+        "a-suspension-ends-the-heartbeats",
+        "An operator who suspends the group's processes loses the disks that are meant to stay.",
+        HOOKS,
+        replaces("what_hinders", "Delay.SUSPENSION", "None"),
+    ),
+    Mutant(
+        "one-failed-read-keeps-a-hook",
+        "Rare failures delay a recovery for many hours.",
+        HOOKS,
+        returns("FailingCalls.lasts", "bool(self.calls)"),
+    ),
+    Mutant(
+        "a-hook-is-kept-although-no-boot-is-possible",
+        "An instance that is stuck in `stopping` delays the recovery for many hours.",
+        HOOKS,
+        never("_by_the_instance", "InstanceState.STOPPING"),
+    ),
+    Mutant(
+        "an-invalid-manifest-blocks-the-boot",
+        "No boot comes before the manifest is marked as bad, and no mark before the disks are deleted.",
+        VALUES,
+        never("failed_reads_for_a_boot", "UnknownReason.MALFORMED"),
     ),
     Mutant(
         "a-hook-times-out-before-the-boot-may-be-tried",
@@ -141,14 +171,14 @@ MUTANTS = (
         "a-hook-is-kept-after-a-denied-or-useless-boot",
         "The recovery waits for many hours for an instance that cannot return.",
         HOOKS,
-        returns("_is_hindered", "_has_just_failed(s)"),
+        returns("_by_its_last_boot", "None"),
         sets("check_heartbeat_hook_of", "its_boot_was_neither_made_nor_denied", "True"),
     ),
     Mutant(
         "the-hook-of-an-excluded-instance-is-kept",
         "An instance stays that an operator has given up.",
         HOOKS,
-        always("_with_needed_disks", "instance.id not in left_alone"),
+        always("hooks.ending_disks", "instance.id not in left_alone"),
         sets("check_heartbeat_hook_of", "it_is_not_excluded", "True"),
     ),
     Mutant(
@@ -174,7 +204,7 @@ MUTANTS = (
         "a-voter-that-no-list-names-is-not-started",
         "The disks of voters that have joined after the last snapshot are deleted.",
         "test_voters_that_have_joined_after_the_last_snapshot_are_started",
-        never("boots_wanted", "instance.launched_at > record.created_at"),
+        never("may_have_a_member", "instance.launched_at > record.created_at"),
     ),
     Mutant(
         "the-grace-does-not-wait-for-a-reboot",

@@ -6,6 +6,7 @@ recover from what is left.
 
     rule         the steps: claim the call in the bucket, make it, and write its answer
     hooks        keeps the terminating hooks waiting until the boot has had its chance
+    hindrances   what delays a boot, and what rules it out
     candidates   which instances may be booted, and the evidence that the quorum is lost
     progress     what has come of each revival, for the rules and for `status`
 """

@@ -233,6 +233,8 @@ class _Transfers(S3Session):
         _weather_at(self.agent, "s3")
         if "s3" in self.agent.faults.read_only:
             raise Refused("s3 denies writes")
+        if "s3" in self.agent.faults.fails_writes:
+            raise Unavailable(UnknownReason.FAILED, "s3: service unavailable")
         effect()
         if self.agent.faults.lost_replies and self.sim.random.random() < self.agent.faults.lost_replies:
             raise Unavailable(UnknownReason.TIMEOUT, "s3: no answer")

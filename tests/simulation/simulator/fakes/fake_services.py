@@ -31,6 +31,7 @@ class Faults:
 
     refuse: set[str] = field(default_factory=set)  # refuse every request
     read_only: set[str] = field(default_factory=set)  # refuse every write
+    fails_writes: set[str] = field(default_factory=set)  # answer every write with a server error
     down: set[str] = field(default_factory=set)  # do not answer
     garbled: set[str] = field(default_factory=set)  # give malformed answers
     throttled: set[str] = field(default_factory=set)  # throttle most requests
@@ -147,6 +148,8 @@ class Fake:
         faults = self.agent.faults
         if self.name in faults.read_only:
             raise Refused(f"{self.name} denies writes")
+        if self.name in faults.fails_writes:
+            raise Unavailable(UnknownReason.FAILED, f"{self.name}: service unavailable")
         if is_counted and not self.for_archive:
             self.sim.promises.at_effect(self.agent, self.name)
             faults.count_down("crash_before")

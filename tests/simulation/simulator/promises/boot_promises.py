@@ -3,13 +3,14 @@
 - Once EC2 has accepted a call for an instance, no agent makes another in that outage, unless the bucket lost the claim.
 - The instance's group has given it up. It is not excluded, and its data is of no generation that was replaced earlier.
 - No member is rebooted that serves in a quorum which the agent could have known of.
-- An agent that meets no fault sends no heartbeat for an excluded instance, or after a denied or useless boot.
+- An agent that meets no fault sends no heartbeat for an excluded instance, or, without a hold, after a denied or
+  useless boot.
 
 `Promises.at_hold` covers the hold. A fault or an operator may strike after a round has begun, so a state counts only
 if it has lasted for `SETTLED`.
 """
 
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 
 from agent.model.ids import InstanceId
 from tests.simulation.simulator.fakes.fake_services import Faults
@@ -26,6 +27,7 @@ class BootPromises:
         self.sim = sim
         self.accepted_at: dict[tuple[int, InstanceId], datetime] = {}  # by generation
         self.denied_since: dict[InstanceId, datetime] = {}  # until a call is not denied
+        self.released_at = datetime.min.replace(tzinfo=UTC)  # the end of the last hold
 
     def at_call(self, machine: Machine, by: Agent, verb: str) -> None:
         if self.sim.now - by.round_began > SETTLED:
@@ -72,13 +74,14 @@ class BootPromises:
             self.accepted_at.clear()
 
     def at_heartbeat(self, machine: Machine, by: Agent) -> None:
-        failed_at = by.memory.revivals.read_failed_at
-        if by.faults != Faults() or (failed_at is not None and by.clients.clock.now() - failed_at < SETTLED):
+        if by.faults != Faults() or by.memory.revivals.failing.lasts:
             return  # it may not know better
         doing = f"{by.name} keeps the hook of {machine.id} waiting"
         if self._is_excluded(machine, before=self.sim.now - SETTLED):
             raise Broken(f"{doing}, which is excluded")
 
+        if self.sim.held_since is not None or self.sim.now - self.released_at < SETTLED:
+            return  # its operator may boot the instance
         generation = max(self.sim.records, default=0)
         booted_at = self.accepted_at.get((generation, machine.id), self.sim.now)
         if self.sim.now - booted_at > LONGEST_BOOT and not self._has_served_long_after(booted_at):
