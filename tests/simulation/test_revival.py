@@ -8,6 +8,7 @@ from itertools import product
 import pytest
 
 from agent.model.aws.fleet import InstanceState
+from agent.model.decision.advice import Do
 from agent.model.decision.reasons import Reason
 from tests.kit.selection import only
 from tests.simulation.scenes.scenarios import alert_of
@@ -146,6 +147,17 @@ def test_an_invalid_manifest_delays_no_boot() -> None:
     assert not sim.boots.heartbeats
 
 
+@pytest.mark.parametrize("fault", only(SecondFault.of_writes(), SecondFault.S3_FAILS_WRITES))
+def test_status_advises_no_termination_while_no_recovery_could_write(fault: SecondFault) -> None:
+    sim = ModelledSim(0, AUTOSCALING["hung_grace"], life=())
+    sim.has_status = True
+    sim.strike(3, Fault.STOPPED)
+    fault.begin(sim)
+    sim.run(300)
+
+    summary = next(filter(None, (agent.summary() for agent in sim.agents.values())))
+    assert Do.TERMINATE not in [step.do for problem in summary.problems for step in problem.advice]
+    assert any("cannot write to the bucket" in problem.what for problem in summary.problems)
 
 
 def test_a_start_is_repeated_if_its_agent_dies_after_the_claim() -> None:

@@ -106,7 +106,9 @@ class Scene:
     def witnesses_of_hooks(self, hooks, named_hooks=(), foreign_hooks=()):
         """Return the witnesses of an agent that has read these lifecycle hooks of the group."""
         group = GroupLaunch(ex.instance(A).group, hooks=hooks, foreign_hooks=foreign_hooks)
-        seen = Prerequisites((group,), named_hooks=named_hooks)
+        return self.witnesses_of(Prerequisites((group,), named_hooks=named_hooks))
+
+    def witnesses_of(self, seen: Prerequisites):
         check = HealingCheck(tuple, lambda _: seen, lambda _: None, lambda: self.now)
         check.read_if_due()
         return replace(self.witnesses, healing=check)

@@ -32,12 +32,14 @@ class FailedReadsMemory:
     bucket: FailedReads | None = None  # reads of the newest generation
     ec2: FailedReads | None = None  # reads of the fleet
     certificates: FailedReads | None = None  # reads of the certificates that this agent has issued
+    bucket_test: FailedReads | None = None  # the test of the bucket's conditional writes
 
     def after(self, observed: Observation) -> FailedReadsMemory:
         return FailedReadsMemory(
             _after(self.bucket, observed.head, observed.now),
             _after(self.ec2, observed.fleet, observed.now),
             _after(self.certificates, observed.issued, observed.now),
+            _after(self.bucket_test, observed.bucket, observed.now),
         )
 
 

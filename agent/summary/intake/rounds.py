@@ -18,6 +18,7 @@ from agent.decide.recovery.exclusions import excluded_ids
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.decide.recovery.operator_steps import way_out
+from agent.decide.recovery.outlook import obstacle_after_terminations
 from agent.decide.recovery.source import best_survivor
 from agent.decide.recovery.volume_whereabouts import awaited_volumes
 from agent.decide.shared.voters import voters_wanted
@@ -257,6 +258,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         defragmentation=_waiting_defragmentation(observed, memory, policy),
         keeps_hooks_of=tuple(kept),
         keeps_hooks_for=next(iter(kept.values()), Delay.FAILING_CALLS).value,
+        recovery_obstacle="" if situation is None else obstacle_after_terminations(situation),
     )
 
 

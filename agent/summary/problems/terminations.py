@@ -4,6 +4,7 @@
   terminated member either. The step that ends the hold takes the termination's place, so the advice still leads on.
 - **Another problem** may say to terminate no member, because no replacement could join, and no recovery could run.
   A termination would then only destroy a disk. It is advised again once that problem is fixed.
+- **An obstacle to the recovery** is such a problem. It is stated here, because it matters only beside that advice.
 """
 
 from collections.abc import Iterable, Iterator
@@ -12,7 +13,9 @@ from dataclasses import replace
 from agent.model.decision.advice import Advice, Do, Step, in_words
 from agent.summary import steps
 from agent.summary.evidence import Evidence
-from agent.summary.values import ActiveHold, Summary
+from agent.summary.problem_kinds import Kind
+from agent.summary.problems.healing import may_get_no_successor
+from agent.summary.values import ActiveHold, Health, Problem, Summary
 
 
 def holds_on(instances: Iterable[str], summary: Summary, evidence: Evidence) -> list[ActiveHold]:
@@ -24,6 +27,7 @@ def holds_on(instances: Iterable[str], summary: Summary, evidence: Evidence) -> 
 
 def without_unwanted_terminations(summary: Summary, evidence: Evidence) -> Summary:
     """Return the summary in which no step terminates an instance that is to be left alone."""
+    summary = replace(summary, problems=(*summary.problems, *_obstacle_to_the_recovery(summary, evidence)))
     problems = tuple(
         problem
         if (advice := _allowed(problem.advice, summary, evidence)) == problem.advice
@@ -35,6 +39,32 @@ def without_unwanted_terminations(summary: Summary, evidence: Evidence) -> Summa
     advice = _allowed(summary.advice, summary, evidence)
     todo = summary.todo if advice == summary.advice else in_words(advice)
     return replace(summary, problems=problems, advice=advice, todo=todo)
+
+
+def _obstacle_to_the_recovery(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield what would stop the recovery, if the advice gives a silent instance up and no problem warns against it."""
+    # With a quorum, an agent that has an obstacle is only cut off, and no recovery is needed.
+    if summary.health is not Health.NO_QUORUM:
+        return
+
+    answering = {view.instance for view in evidence.views}
+    advised = (step for problem in summary.problems for step in problem.advice if step.do is Do.TERMINATE)
+    if all(answering.issuperset(step.instances) or _warning_against(step, summary) for step in advised):
+        return
+
+    obstacles = {view.instance: view.recovery_obstacle for view in evidence.views if view.recovery_obstacle}
+    obstacle = next(iter(obstacles.values()), "") or _lack_of_instances(answering, evidence)
+    if obstacle:
+        problem = Kind.RECOVERY_WOULD_FAIL.problem("no recovery could follow a termination", obstacle)
+        fix = steps.before_any_termination("fix that, or bring the silent instances back", "until then", *obstacles)
+        yield problem.advising(fix)
+
+
+def _lack_of_instances(answering: Iterable[str], evidence: Evidence) -> str:
+    machines = map(evidence.machine, answering)
+    if all(machine is not None and machine.terminating for machine in machines) and may_get_no_successor(evidence):
+        return "the remaining instances are terminating, and their group may launch no member"
+    return ""
 
 
 def _allowed(advice: Advice, summary: Summary, evidence: Evidence) -> Advice:

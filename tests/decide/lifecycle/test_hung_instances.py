@@ -333,6 +333,7 @@ class TestGuards:
         the_log_archive=TWO.seeing(log_archive=TIMEOUT),
         the_snapshots=TWO.seeing(snapshots=TIMEOUT),
         the_manifest=VERIFIED.seeing(manifest=TIMEOUT),
+        the_test_of_conditional_writes=TWO.seeing(bucket=TIMEOUT),
         the_etcd_version=VERIFIED.seeing(etcd_version=TIMEOUT),
     )
     def test_it_waits_for_an_unknown_fact(self, example: Example) -> None:

@@ -5,13 +5,18 @@ from dataclasses import replace
 import pytest
 
 from agent.model.aws.fleet import InstanceState
-from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.actions import AlertOperator, Decision, FileReport, Outcome
 from agent.model.decision.advice import Do, terminate
 from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
-from agent.summary.values import Summary
-from tests.kit.examples.cluster import NOW, A, B, C
+from agent.summary.problem_kinds import Kind
+from agent.summary.values import AgentState, Summary
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C, D
+from tests.kit.examples.hung_instances import listing
+from tests.kit.examples.prerequisites import WELL, WITHOUT_IMAGE
+from tests.kit.examples.revivals import after, two_stopped
 from tests.summary.scene import Scene
 
 DENIED = Unknown(UnknownReason.DENIED, "s3:GetObject")
@@ -79,3 +84,47 @@ def test_that_warning_takes_the_place_of_an_agents_order_to_terminate(scene: Sce
 def test_an_instances_own_fault_does_not_keep_it_from_being_replaced(scene: Scene) -> None:
     scene.quiet_round(C, UNFIT, head=DENIED)
     assert scene.summary().todo == "Terminate i-c."
+
+
+# ---- no recovery could follow
+
+REFUSED_WRITE = after(two_stopped(), FileReport(1, ex.empty_report(D)), Outcome.REFUSED, DENIED)
+
+
+def in_an_outage(example, prerequisites=WELL) -> Summary:
+    """Return the summary of D, which reaches no other agent. Only the etcd of A answers."""
+    scene = Scene(first_rounds=False)
+    scene.answers = {A: ex.status(A, leader=None)}
+    scene.states = dict.fromkeys((A, B, C), AgentState.UNKNOWN)
+    scene.listing = example.observed.fleet
+    scene.plays(example)
+    return scene.agents[D].refresh(scene.witnesses_of(prerequisites), watched=False)
+
+
+def test_the_last_resort_is_advised_if_the_agents_could_recover() -> None:
+    summary = in_an_outage(two_stopped())
+    assert terminates(summary)
+    assert not any(map(Kind.RECOVERY_WOULD_FAIL.matches, summary.problems))
+
+
+def test_what_would_stop_the_recovery_is_named_in_its_place() -> None:
+    summary = in_an_outage(REFUSED_WRITE)
+    assert not terminates(summary)
+    assert summary.advice[0].do is Do.START
+    (problem,) = filter(Kind.RECOVERY_WOULD_FAIL.matches, summary.problems)
+    assert "i-d cannot write to the bucket (s3:GetObject)" in problem.what
+    assert problem.todo.endswith("terminate no member until then.")
+
+
+def test_no_recovery_follows_if_no_instance_stays_and_none_can_be_launched() -> None:
+    leaving = listing(two_stopped(), D, lifecycle="Terminating:Wait")
+    assert terminates(in_an_outage(leaving))
+    assert terminates(in_an_outage(two_stopped(), WITHOUT_IMAGE))
+    assert not terminates(in_an_outage(leaving, WITHOUT_IMAGE))
+
+
+def test_the_obstacle_of_an_agent_that_is_cut_off_from_a_quorum_forbids_nothing(scene: Scene) -> None:
+    scene.loses(C)
+    scene.quiet_round(A, membership=ex.SILENT, bucket=ex.TIMEOUT)
+    assert scene.agents[A].view(scene.now).recovery_obstacle
+    assert terminates(scene.summary())

@@ -156,6 +156,12 @@ MUTANTS = (
         never("failed_reads_for_a_boot", "UnknownReason.MALFORMED"),
     ),
     Mutant(
+        "a-termination-is-advised-while-writes-fail",
+        "An operator deletes the only disks with the last writes, and no recovery follows.",
+        "test_status_advises_no_termination_while_no_recovery_could_write",
+        returns("outlook._failing_call", "''"),
+    ),
+    Mutant(
         "a-hook-times-out-before-the-boot-may-be-tried",
         "Without the log archive, the group deletes the disks while the agents wait for the next snapshot.",
         HOOKS,

@@ -306,7 +306,7 @@ MUTANTS = (
         "an-instance-without-room-is-an-initial-member",
         "The record names instances whose disk or quota is too small for its source.",
         "tests/decide/recovery/test_next_generation.py",
-        replaces("next_generation._first_unmet", "_lack_of_room(...)", "()"),
+        replaces("next_generation.first_unmet", "_lack_of_room(...)", "()"),
     ),
     Mutant(
         "a-rescues-result-is-not-checked",

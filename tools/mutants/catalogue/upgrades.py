@@ -43,7 +43,7 @@ MUTANTS = (
         "any-version-is-an-initial-member",
         "Initial members that cannot read the source snapshot keep the others from a quorum.",
         "test_the_manifest_decides_if_an_instance_has_its_version",
-        returns("next_generation._first_unmet", "None"),
+        returns("next_generation.first_unmet", "None"),
         sets("check_successor", "initial_members_can_read_the_source", "True"),
     ),
     Mutant(

@@ -65,7 +65,7 @@ from agent.model.decision.advice import Step, repair, terminate_hung
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
-from agent.model.observation import Observation
+from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
 from agent.model.units import all_of, duration, one_of
 
@@ -200,10 +200,13 @@ def _is_ending(instance: Instance) -> bool:
 
 def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision | NoDecision:
     """Return the decision for a deadlock without a quorum, in which some instance hangs: alert, wait or complete."""
-    # 1. Something must remain to recover from.
+    # 1. Something must remain to recover from, and the agents must be able to write the next record.
     source_step = _secure_source(s, deadlock)
     if not isinstance(source_step, _SourceIsSafe):
         return source_step
+    if not isinstance(s.observed.bucket, BucketSound):
+        why = f"no recovery could follow before the bucket's conditional writes are tested: {s.observed.bucket}"
+        return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; {why}")
 
     # 2. The settings must allow it, and the group must take only the hung instances.
     grace = _grace(s.policy, keeps_volumes=deadlock.keeps_volumes)
