@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from lab.client import Lab
+from lab.client import Instance, Lab
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import summary_of, wait_until, wait_whole
 from tests.kit.lab.instance_role import RolePolicy, denials
 from tests.kit.lab.kept_volumes import settings
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.production import MakeProduction
-from tests.kit.lab.recovery import PACE, generations, roles, wait_formed, wait_snapshot
+from tests.kit.lab.recovery import PACE, generations, on_machine, roles, wait_formed, wait_snapshot
 from tests.kit.load import Writer, under_load
 from tests.kit.releases import CHECKOUT, Release
 
@@ -97,6 +97,42 @@ def test_the_disks_outlast_a_failure_of_s3_and_a_start_without_an_answer(make_la
     assert generations(lab) == [1]
     writer.assert_nothing_lost()
     assert denials(lab) == []
+
+
+@pytest.mark.tier("release")
+def test_neither_the_advice_nor_a_hold_gives_up_the_disks_while_s3_fails_writes(make_lab: MakeLab) -> None:
+    lab = a_lab(make_lab, hook_s=90)
+    old = [each.id for each in lab.instances()]
+    failing_writes = {"service": "s3", "operation": "PutObject", "status": 503, "code": "ServiceUnavailable"}
+
+    def keeper(cause: str) -> Instance | None:
+        said = f"{cause} delays the boot"
+        new = (each for each in lab.instances() if each.id not in old)
+        return next((each for each in new if said in str(summary_of(each).get("problems"))), None)
+
+    # The claims fail until the hold is set, so that no boot comes in between.
+    with lab.injecting(**failing_writes, match="assembly/"):
+        with lab.injecting(**failing_writes):
+            with Writer(lab, timeout_s=10.0) as writer:
+                writer.grows()
+            lab.aws("ec2").stop_instances(InstanceIds=old)
+            new = wait_until(lambda: keeper("a failure"), WITHIN_S, "the kept hooks", 2)
+
+            screen = on_machine(lab, new, "status").stdout
+            assert "cannot write to the bucket" in " ".join(screen.split())
+            assert "terminate-instances" not in screen
+            steps = [step for problem in summary_of(new)["problems"] for step in problem["advice"]]
+            assert "terminate" not in [step["do"] for step in steps]
+        assert on_machine(lab, new, "hold", "on", "--why", "a look").returncode == 0
+
+    wait_until(lambda: keeper("a hold"), WITHIN_S, "the hold to keep the hooks", 2)
+    time.sleep(100)
+    assert [lab.instance(name).state for name in old] == ["stopped"] * 3
+    assert on_machine(lab, new, "hold", "off").returncode == 0
+    wait_replaced(lab, old)
+
+    assert generations(lab) == [1]
+    writer.assert_nothing_lost()
 
 
 def test_new_agents_keep_the_disks_of_a_cluster_of_the_last_release(

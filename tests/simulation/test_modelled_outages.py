@@ -1,11 +1,15 @@
 """The outages of the production example are no longer than the manual says, and its deadlines no shorter."""
 
+from itertools import product
+
 import pytest
 
+from tests.kit.selection import only
 from tests.simulation.simulator.boots import Fate
 from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.second_faults import RARELY
 from tools.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
-from tools.bench.outages import MAJORITIES, deadlines, longest_outage_if_two_are_terminated, outage
+from tools.bench.outages import MAJORITIES, UNCURED, deadlines, longest_outage_if_two_are_terminated, outage
 
 MINUTES = {Fault.TERMINATED: (2, 1, 4), Fault.STOPPED: (2, 3, 5), Fault.HUNG: (11, 14, 15)}
 """For one, two and three instances."""
@@ -19,6 +23,18 @@ WITHOUT_BOOTS = dict(zip(MAJORITIES, (12.1, 13.8, 30.7, 34.2), strict=True))
 @pytest.mark.parametrize("fault", Fault)
 def test_an_outage_takes_no_longer_than_published(fault: Fault, count: int) -> None:
     assert outage(count, fault) < MINUTES[fault][count - 1] + 1
+
+
+OUTAGES = (
+    *product(Fault, (1, 2, 3), [Fate.CURES]),
+    *((fault, count, boot) for fault, count in MAJORITIES for boot in UNCURED),
+)
+
+
+@pytest.mark.tier("release")
+@pytest.mark.parametrize(("fault", "count", "boot"), only(OUTAGES, (Fault.STOPPED, 2, Fate.HANGS)))
+def test_rare_failed_reads_cost_at_most_a_minute(fault: Fault, count: int, boot: Fate) -> None:
+    assert outage(count, fault, boot=boot, flaky=RARELY) <= outage(count, fault, boot=boot) + 1
 
 
 class WithKeptVolumes(ModelledSim, KeptSim):

@@ -6,6 +6,7 @@ from agent.model.decision.reasons import Reason
 from tests.kit.aws_delays import Delay
 from tests.simulation.scenes.scenarios import alert_of
 from tests.simulation.simulator.boots import Fate
+from tests.simulation.simulator.second_faults import give_all_agents
 from tools.bench.modelled_group import AUTOSCALING, STEP_S, Fault, ModelledSim
 from tools.bench.report import Table
 
@@ -24,10 +25,15 @@ def outage(
     hung_grace: str = AUTOSCALING["hung_grace"],
     quota: float = math.inf,
     boot: Fate = Fate.CURES,
+    flaky: float = 0.0,
 ) -> float:
-    """Strike `count` instances, and return the minutes until three vote or, without a quorum, clients write."""
+    """Strike `count` instances, and return the minutes until three vote or, without a quorum, clients write.
+
+    `flaky` is the share of the agents' reads that fail meanwhile.
+    """
     sim = ModelledSim(0, hung_grace)
     sim.quota = quota
+    give_all_agents(sim, flaky=flaky)
     return _outage_in(sim, count, fault, boot)
 
 

@@ -9,11 +9,13 @@ from datetime import timedelta
 from functools import partial
 
 from agent.model.aws.fleet import InstanceState
+from agent.model.decision.advice import Do
+from agent.summary.values import Health
 from tests.simulation.simulator.boots import Fate
 from tests.simulation.simulator.fakes.fake_services import Faults
 from tests.simulation.simulator.health import BOOT_SECONDS, IMPAIRED_AFTER
 from tests.simulation.simulator.machines import Broken, Machine
-from tests.simulation.simulator.second_faults import SecondFault
+from tests.simulation.simulator.second_faults import RARELY, Pause, SecondFault
 from tests.simulation.simulator.sim import Sim
 from tests.simulation.simulator.walks.walk import WITHIN, Walk
 
@@ -32,9 +34,15 @@ SHORT_HOOK = timedelta(seconds=150)
 SECOND_FAULT_LASTS = (100, 450)
 """Seconds, at least and at most. With the usual hook, a fault that outlasts it would triple the cost of a seed."""
 
+NOTICED_WITHIN = timedelta(seconds=20)
+"""An agent that has lost the quorum has tried to write its report by then."""
+
 
 def outlasts_a_second_fault(walk: Walk) -> None:
-    """Stop or hang most instances of a whole cluster, while S3 or the boot calls fail. No write may be lost."""
+    """Stop or hang most instances of a whole cluster, while S3 or the boot calls fail. No write may be lost.
+
+    Meanwhile reads may fail rarely, and an operator may pause the agents for longer than a hook waits.
+    """
     sim, chance = walk.sim, random.Random(f"second fault {walk.sim.seed}")
     # A scale-in must be over. Else more kept volumes than instances remain, and the agents ask an operator for one.
     if _has_a_leaving_member(sim):
@@ -52,18 +60,53 @@ def outlasts_a_second_fault(walk: Walk) -> None:
     fault = chance.choice(list(SecondFault) if stops else SecondFault.of_reboots())
     walk.met.add(f"most instances {'stop' if stops else 'hang'}, and {fault}")
 
+    pause = chance.choice((None, Pause.HOLD, Pause.HOLD, Pause.SUSPENSION)) if stops else None
+    flaky = chance.choice((0.0, RARELY))
+    if pause is not None:
+        walk.met.add(f"most instances stop, and an operator sets {pause}")
+    if flaky:
+        walk.met.add("most instances are down, and reads fail rarely")
+
     # While S3 fails, the disks get writes that no backup has.
     sim.health.timeouts["Terminating:Wait"] = SHORT_HOOK
-    fault.begin(sim)
+    fault.begin(sim, flaky)
     sim.run(chance.uniform(0, 20))
     for machine in victims:
         _strike(sim, machine, stops=stops)
-    sim.run(chance.uniform(*SECOND_FAULT_LASTS))
-    fault.end(sim)
+    _watch_advice(sim, fault, chance.uniform(*SECOND_FAULT_LASTS))
+
+    # The pause begins while the agents keep the disks, and outlasts the fault.
+    if pause is not None:
+        pause.begin(sim)
+        _watch_advice(sim, fault, chance.uniform(0, 60))
+    fault.end(sim, flaky)
+    if pause is not None:
+        _watch_advice(sim, None, SHORT_HOOK.total_seconds() + 30)
+        pause.end(sim)
 
     sim.run_until(lambda: sim.whole() and not any(each.exists for each in victims), 3 * WITHIN)
     if lost := sim.acknowledged() - sim.kept() - lost_earlier:
         raise Broken(f"{len(lost)} acknowledged writes are lost, although only a passing fault delayed the boots")
+    fault.end(sim)
+
+
+def _watch_advice(sim: Sim, fault: SecondFault | None, seconds: float) -> None:
+    """Let this time pass. Status must advise no termination that a recovery cannot follow, nor hide its loss."""
+    ends = sim.elapsed + seconds
+    while sim.elapsed < ends:
+        sim.run(min(30, ends - sim.elapsed))
+        agent = next((each for _, each in sorted(sim.agents.items()) if each.status and each.last), None)
+        summary = agent and agent.summary()
+        if not summary or summary.health is not Health.NO_QUORUM:
+            continue
+        since = agent.memory.cluster.no_quorum_since
+        has_tried_s3 = since is not None and agent.clients.clock.now() - since > NOTICED_WITHIN
+        for step in (step for problem in summary.problems for step in problem.advice if step.do is Do.TERMINATE):
+            if fault is not None and fault.is_of_s3 and has_tried_s3:
+                raise Broken(f"status advises `{step}`, although {fault}")
+            machines = (sim.machines[name] for name in step.instances if name in sim.machines)
+            if not step.may_lose_writes and any(each.data is not None and not each.volume for each in machines):
+                raise Broken(f"`{step}` deletes a disk of the lost quorum, and does not say that writes may be lost")
 
 
 def _has_a_leaving_member(sim: Sim) -> bool:
