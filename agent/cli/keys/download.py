@@ -28,6 +28,7 @@ class NamedSnapshot(NamedTuple):
 
     name: str
     revision: int | None = None  # an earlier state within the snapshot's history; None: the snapshot's last revision
+    lacks: tuple[str, ...] = ()  # if it stands in for a time: why it may lack writes from before that time
 
     def __str__(self) -> str:
         return self.name if self.revision is None else f"{self.name}@{self.revision}"

@@ -17,6 +17,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cache
+from typing import NamedTuple
 
 from agent.archive.search import archive_end, last_or_oldest
 from agent.cli.past.point_argument import reject_future_time
@@ -34,6 +35,13 @@ A snapshot gets its time before etcd hashes its keys, and S3 dates it only when 
 
 ROUNDING = timedelta(seconds=2)
 """How much two delays may differ only because the times have whole seconds."""
+
+
+class WrongClock(NamedTuple):
+    """A warning about the clock of an instance."""
+
+    text: str
+    leaves_writes_out: bool  # the clock was fast, so the selected state is older than the operator's time
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +77,7 @@ def check_present(point: Point, clock: Clock, store: ChunkStore) -> tuple[str, .
 
 def of_backups(
     point: Point, store: ChunkStore | None, listed: Iterable[ListedSnapshot], generation: GenerationNumber
-) -> tuple[str, ...]:
+) -> tuple[WrongClock, ...]:
     """Return a warning if S3's times would select another state than the backups' own, or else an empty tuple.
 
     The chunks of `generation` are compared first, unless `store` is None. If they give no warning, the `listed`
@@ -81,7 +89,7 @@ def of_backups(
     return chunk_warnings or _of_snapshots(point.time, listed, generation)
 
 
-def _of_snapshots(time: datetime, listed: Iterable[ListedSnapshot], first_generation: int) -> tuple[str, ...]:
+def _of_snapshots(time: datetime, listed: Iterable[ListedSnapshot], first_generation: int) -> tuple[WrongClock, ...]:
     """Return the warning about the valid snapshots of this generation and later ones, if there is one."""
     valid = sorted((snapshot for snapshot in listed if snapshot.sound), key=lambda snapshot: snapshot.name)
     dated = [
@@ -98,7 +106,7 @@ def _of_snapshots(time: datetime, listed: Iterable[ListedSnapshot], first_genera
     return _disagreement(time, dated, SNAPSHOT_UPLOAD)
 
 
-def _of_chunks(time: datetime, store: ChunkStore, generation: GenerationNumber) -> tuple[str, ...]:
+def _of_chunks(time: datetime, store: ChunkStore, generation: GenerationNumber) -> tuple[WrongClock, ...]:
     """Return the warning about the log archive, if there is one. Each chunk costs requests, so only a few are read."""
     end = archive_end(store, generation)
     if end is None or end.header is None:
@@ -139,7 +147,7 @@ def _number(result: ChunkHeader | int) -> int:
     return result.number if isinstance(result, ChunkHeader) else result
 
 
-def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) -> tuple[str, ...]:
+def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) -> tuple[WrongClock, ...]:
     """Return a warning about a fast or a slow clock, or an empty tuple.
 
     `backups` are in the order of the cluster's history, oldest first. A delay of up to `upload` is normal.
@@ -155,9 +163,8 @@ def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) 
     early = next((backup for backup in later if backup.stored_at <= time and backup.delay < -TOLERANCE), None)
     if early is not None:
         fact = f"by S3's time, {early.name} was stored {in_seconds(early.delay)} before the time that it states"
-        return (
-            f"{fact}, so the clock of {early.instance} was fast. WRITES FROM BEFORE YOUR TIME MAY BE MISSING. {advice}",
-        )
+        effect = f"so the clock of {early.instance} was fast. WRITES FROM BEFORE YOUR TIME MAY BE MISSING"
+        return (WrongClock(f"{fact}, {effect}. {advice}", leaves_writes_out=True),)
 
     # A slow clock matters only if the selected backup reached S3 after that time, and later than an upload explains.
     if used is None or used.was_stored_by(time) or used.delay <= upload:
@@ -171,7 +178,8 @@ def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) 
 
     fact = f"by S3's time, {used.name} was stored {in_seconds(used.delay)} after the time that it states"
     effect = f"if the clock of {used.instance} was slow, THE STATE MAY HAVE WRITES FROM AFTER YOUR TIME"
-    return (f"{fact}. A late upload or a copied object is harmless, but {effect}. {advice}",)
+    text = f"{fact}. A late upload or a copied object is harmless, but {effect}. {advice}"
+    return (WrongClock(text, leaves_writes_out=False),)
 
 
 def _were_copied_after(time: datetime, backups: Sequence[_Dated]) -> bool:

@@ -15,16 +15,27 @@ from pathlib import Path
 
 from agent.archive.search import last_rollback
 from agent.cli.past import clocks
+from agent.cli.past.lacks import unrecorded_backups
 from agent.cli.past.point_argument import describe_point
-from agent.cli.past.points import Reached, gap_warnings, generation_at, newest_before, oldest_hint, replay_option
+from agent.cli.past.points import (
+    Reached,
+    gap_warnings,
+    generation_at,
+    newest_before,
+    oldest_hint,
+    replay_option,
+    unusable_snapshots,
+)
 from agent.cli.past.reach import Period, periods
 from agent.cli.shared import console
 from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.shared.progress import OnBytes, progress, replaying
-from agent.model.bucket.generation import FIRST_GENERATION
+from agent.interfaces import ChunkStore
+from agent.model.bucket.generation import FIRST_GENERATION, GenerationRecord
 from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
 from agent.model.faults import CallError, Refused
+from agent.model.ids import GenerationNumber
 from agent.model.units import time_argument
 lazy from agent.archive.replay import Replayer
 lazy from agent.archive.stages import Replay
@@ -105,7 +116,8 @@ def reach(
 
     # A time must be replayed in the generation that served then. `generation` is None for a revision, and for a time
     # before the first generation. The replayer then takes the newest generation that has the point.
-    generation = generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
+    records = tasks.records() if isinstance(point, AtTime) else ()
+    generation = generation_at(point.time, records) if isinstance(point, AtTime) else None
 
     try:
         replay = replayer.to_point(point, generation)
@@ -115,7 +127,8 @@ def reach(
         before = newest_before(point, replayer.listed, generation)
         snapshot = f"the newest snapshot up to that point is {before}" if before else oldest_hint(replayer.listed)
         hints = (*_earliest_after(tasks, point, replayer), snapshot)
-        clock_warnings += clocks.of_backups(point, tasks.chunks, replayer.listed, generation or FIRST_GENERATION)
+        wrong_clocks = clocks.of_backups(point, tasks.chunks, replayer.listed, generation or FIRST_GENERATION)
+        clock_warnings += tuple(clock.text for clock in wrong_clocks)
         raise Refused("; ".join((str(refused), *hints, *clock_warnings)), refused.unknown.why) from refused
 
     # A replay that ended early is another state than the operator asked for. `stopped` has the reason, or is "".
@@ -127,10 +140,13 @@ def reach(
     # Check the clocks behind this result. It was selected by the chunks' times, so compare those with S3's dates.
     # Its generation was selected by the records' times, which may be wrong too. So also compare the snapshots of the
     # later generations: if S3 had one of them by that time, that generation was already serving.
-    reached = _describe_result(tasks, point, replayer, replay)
+    recorded = (record.generation for record in records if isinstance(record, GenerationRecord))
+    reached = _describe_result(tasks, point, replayer, replay, max([replay.base.name.generation, *recorded]))
     of_later_generations = [snapshot for snapshot in replayer.listed if snapshot.name.generation > reached.generation]
-    clock_warnings += clocks.of_backups(point, tasks.chunks, of_later_generations, reached.generation)
-    return replay, replace(reached, warnings=(*replay.warnings, *clock_warnings, *reached.warnings))
+    wrong_clocks = clocks.of_backups(point, tasks.chunks, of_later_generations, reached.generation)
+    warnings = (*replay.warnings, *clock_warnings, *(clock.text for clock in wrong_clocks), *reached.lacks)
+    lacks = (*(clock.text for clock in wrong_clocks if clock.leaves_writes_out), *reached.lacks)
+    return replay, replace(reached, warnings=warnings, lacks=lacks)
 
 
 def _earliest_after(tasks: ArchiveTasks, point: Point, replayer: Replayer[ScratchDatabase]) -> Iterator[str]:
@@ -159,9 +175,16 @@ def _is_present(period: Period, replayer: Replayer[ScratchDatabase]) -> bool:
 
 
 def _describe_result(
-    tasks: ArchiveTasks, point: Point, replayer: Replayer[ScratchDatabase], replay: Replay[ScratchDatabase]
+    tasks: ArchiveTasks,
+    point: Point,
+    replayer: Replayer[ScratchDatabase],
+    replay: Replay[ScratchDatabase],
+    newest: GenerationNumber,
 ) -> Reached:
-    """Describe where the replay ended. For a point in time, warn if the archive may lack writes just before it."""
+    """Describe where the replay ended. For a point in time, say in `lacks` why writes before it may be missing.
+
+    `newest` is the newest generation that is known.
+    """
     revision = replay.database.revision
     chunk = replay.wanted  # the last chunk that the replay was allowed to read
     reached = Reached(
@@ -180,6 +203,22 @@ def _describe_result(
     # ChunkHeader if the chunk cannot be read.
     header = tasks.chunks.header(chunk.generation, chunk.number + 1)
     next_chunk = header if isinstance(header, ChunkHeader) else None
-    is_damaged = header is not None and next_chunk is None
-    warnings = gap_warnings(point, chunk, revision, next_chunk, replayer.listed, damaged=is_damaged)
-    return replace(reached, at=chunk.at, warnings=warnings, asked_time=point.time)
+    is_damaged = _is_next_lost(tasks.chunks, chunk) if header is None else next_chunk is None
+    lacks = gap_warnings(point, chunk, revision, next_chunk, replayer.listed, damaged=is_damaged)
+
+    # After the archive's last chunk, the writes may have gone on elsewhere.
+    if next_chunk is None and point.time > chunk.at:
+        lacks += unusable_snapshots(replayer.listed, chunk.generation, revision, replay.base.name.taken_at, point.time)
+        lacks += unrecorded_backups(tasks.chunks, replayer.listed, newest, point.time)
+    return replace(reached, at=chunk.at, lacks=lacks, asked_time=point.time)
+
+
+def _is_next_lost(store: ChunkStore, chunk: ChunkHeader) -> bool:
+    """Return whether the archive goes on after this chunk, but without the next one."""
+    newest = next(store.listed(chunk.generation, page_size=1), None)
+    if newest is None or newest.number <= chunk.number + 1:
+        return False
+
+    # A cluster that serves may have shipped the next chunk, and more, since the caller has looked for it.
+    listed = next(store.listed(chunk.generation, chunk.number + 1, 1), None)
+    return listed is None or listed.number <= chunk.number

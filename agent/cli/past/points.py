@@ -4,14 +4,14 @@ A point is a time (`AtTime`) or a revision (`AtRevision`). Snapshots' names sort
 by time. So `max` of some names is the newest in the cluster's history, and `min` the oldest.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
-from agent.model.bucket.catalogue import newest_first
+from agent.model.bucket.catalogue import newest_first, reach_beyond
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.log_archive import CLEARLY_AFTER, AtRevision, AtTime, ChunkHeader, Point
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, SnapshotName
+from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
 from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
@@ -31,6 +31,7 @@ class Reached:
     keys: tuple[int, int] | None = None  # the number of keys then and now, which only `recover` counts; None: unknown
     is_before_rollback: bool = False  # `revision` may since stand for other data
     asked_time: datetime | None = None  # the operator's point; None: that is a revision
+    lacks: tuple[str, ...] = ()  # those of the `warnings` which say that writes from before the point may be missing
 
     @property
     def option(self) -> str:
@@ -38,13 +39,23 @@ class Reached:
         return replay_option(self.revision, self.at, is_before_rollback=self.is_before_rollback)
 
     @property
+    def selector(self) -> str:
+        """The value of that option, which `--from` takes too."""
+        return _exact_point(self.revision, self.at, is_before_rollback=self.is_before_rollback)
+
+    @property
     def generation(self) -> GenerationNumber:
         return self.base.generation
 
 
 def replay_option(revision: int, at: datetime, *, is_before_rollback: bool) -> str:
-    """Return the option that names a replayed state. A revision would mean the history since the last rollback."""
-    return f"--at {time_argument(at, exact=True) if is_before_rollback else revision}"
+    """Return the option that names a replayed state."""
+    return f"--at {_exact_point(revision, at, is_before_rollback=is_before_rollback)}"
+
+
+def _exact_point(revision: int, at: datetime, *, is_before_rollback: bool) -> str:
+    # A revision would mean the history since the last rollback.
+    return time_argument(at, exact=True) if is_before_rollback else str(revision)
 
 
 def generation_at(time: datetime, records: Iterable[GenerationRecord | Unknown]) -> GenerationNumber | None:
@@ -117,6 +128,49 @@ def at_option(chunk: ChunkHeader) -> str:
     return f"--at {chunk.at.astimezone(UTC):%FT%X.%fZ}"
 
 
+def end_beyond(
+    newest: Manifest | None, generation: GenerationNumber, archive: ArchiveEnd, listed: Sequence[ListedSnapshot]
+) -> ChunkHeader | UnreadEnd | None:
+    """Return the log archive's last chunk, or None if the generation's newest snapshot has all that the archive has.
+
+    `newest` is None if the generation has no snapshot. Unlike a recovery's `reach_beyond`, this also counts the chunks
+    that no replay can reach.
+    """
+    last = archive.last
+    is_readable = last is not None and last.number == archive.newest.number
+    end = last if last is not None and is_readable else UnreadEnd(generation, archive.newest.number)
+    if newest is None:
+        return end
+
+    # Only the times can show that a snapshot has the entries of a chunk that cannot be read.
+    if not is_readable:
+        chunk_age = timedelta(seconds=archive.newest.age_seconds)
+        is_later = any(
+            snapshot.name == newest.name and snapshot.since_taken + CLEARLY_AFTER <= chunk_age for snapshot in listed
+        )
+        return None if is_later and newest.is_of_a_serving_member else end
+
+    # The agents do not repeat a replay that has ended early, but the entries after its end are still in the archive.
+    has_ended_early = newest.replayed is not None and bool(newest.replayed.stopped) and archive.extends(newest, listed)
+    return end if has_ended_early or reach_beyond(newest, archive, listed) is not None else None
+
+
+def unusable_snapshots(
+    listed: Iterable[ListedSnapshot], generation: GenerationNumber, revision: int, since: datetime, until: datetime
+) -> tuple[str, ...]:
+    """Return a warning if a snapshot from between these times had a later revision, but is bad or has lost its data.
+
+    An unfinished snapshot is no backup yet, and an undone one has writes that the cluster has abandoned.
+    """
+    unusable = (snapshot.name for snapshot in listed if snapshot.committed and not (snapshot.sound or snapshot.undone))
+    later = [
+        name
+        for name in unusable
+        if name.generation == generation and name.revision > revision and since <= name.taken_at <= until
+    ]
+    return (f"{max(later)} has later writes, but is not valid",) if later else ()
+
+
 def gap_warnings(
     point: AtTime,
     used: ChunkHeader,
@@ -128,13 +182,18 @@ def gap_warnings(
 ) -> tuple[str, ...]:
     """Return warnings if writes from before the point may be missing in a replay that ended with the chunk `used`.
 
-    `revision` is the replay's result. `following` is the next chunk, or None if there is none or it is `damaged`.
+    `revision` is the replay's result. `following` is the next chunk, or None if there is none, or if it is `damaged`,
+    which includes lost and archived by S3.
     A long pause between two chunks is no gap, because an idle cluster ships none. Only a new series shows a gap.
     """
+    # This is how a command names the end of a chunk (`at_option`), so no write can lie between.
+    if point.time == used.at:
+        return ()
+
     missing = f"writes between {timestamp(used.at)} and that time"
     warnings = []
     if damaged:
-        warnings.append(f"the next chunk of the log archive is damaged: {missing} may be missing")
+        warnings.append(f"the next chunk of the log archive is damaged or missing: {missing} may be missing")
     if following is not None and following.series != used.series:
         warnings.append(f"the log archive has a gap until {timestamp(following.at)}: {missing} may be missing")
 
@@ -147,6 +206,6 @@ def gap_warnings(
     is_unbroken = not warnings  # so far, there is one only for damage or a gap
     goes_on_soon = following is not None and is_unbroken and following.at - point.time <= CLEARLY_AFTER
     if ahead and not goes_on_soon:
-        warnings.append(f"{missing} are missing: `recover --from {max(ahead)}` is nearer to it")
+        warnings.append(f"{missing} are missing: `--from {max(ahead)}` is nearer to it")
 
     return tuple(warnings)

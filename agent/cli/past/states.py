@@ -8,6 +8,7 @@ A selector is a `NamedSnapshot`, or a `Point`: a time or a revision. There are t
   newest snapshot up to that point.
 
 If a snapshot stands in for a point, standard error says so. `newest_state.py` opens the state for no selector.
+The state of a time may lack writes from before that time: see `lacks.py`.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -20,9 +21,17 @@ from agent.archive.search import abandoned_revision, last_rollback, valid_manife
 from agent.cli.keys.download import NamedSnapshot, Snapshots, indexed
 from agent.cli.keys.index import KeyIndex, describe_state, generation_of
 from agent.cli.past import clocks
+from agent.cli.past.lacks import Lack, lack_at_a_time, unrecorded_backups
 from agent.cli.past.point_argument import Selector, describe_point
 from agent.cli.past.point_replay import reach, replayer_with_progress
-from agent.cli.past.points import generation_at, newest_before, oldest_after, oldest_hint, replay_option
+from agent.cli.past.points import (
+    generation_at,
+    newest_before,
+    oldest_after,
+    oldest_hint,
+    replay_option,
+    unusable_snapshots,
+)
 from agent.cli.past.reach import has_no_chunk_between, periods
 from agent.cli.shared import console, scratch
 from agent.cli.shared.local_programs import room_for_etcd
@@ -56,7 +65,7 @@ def stored(clients: Wiring, selector: Selector) -> NamedSnapshot:
     listed = _own_snapshots(clients)
     name = _before(clients, selector, listed)
     # No replay is made, so only the snapshots' times are compared with S3's: without chunks, and in all generations.
-    _warn(*doubts, *clocks.of_backups(selector, None, listed, FIRST_GENERATION))
+    _warn(*doubts, *(clock.text for clock in clocks.of_backups(selector, None, listed, FIRST_GENERATION)))
     if name is None:
         why = f"there is no valid snapshot up to {describe_point(selector)}"
         raise Refused(f"{why}: {oldest_hint(listed)}. {advised('snapshot', 'list')} shows what there is")
@@ -98,10 +107,26 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> N
     # return the point: a replay from an older snapshot may still reach it, and a failed replay says why it cannot.
     if not has_no_chunk_between(clients.chunks, before.generation, before.taken_at, selector.time):
         return selector
-    lacks = f"the log archive has no writes between {timestamp(before.taken_at)} and {describe_point(selector)}"
-    doubts += clocks.of_backups(selector, clients.chunks, listed, before.generation)
-    _warn(f"{lacks}, so this is the newest snapshot up to then: {before}", *doubts)
-    return NamedSnapshot(str(before))
+
+    # 3. The snapshot stands in. The bucket may still show writes from before that time which the snapshot lacks.
+    wrong_clocks = clocks.of_backups(selector, clients.chunks, listed, before.generation)
+    elsewhere = _writes_elsewhere(clients, before, selector.time)
+    why = f"the log archive has no writes between {timestamp(before.taken_at)} and {describe_point(selector)}"
+    _warn(f"{why}, so this is the newest snapshot up to then: {before}", *doubts)
+    _warn(*(clock.text for clock in wrong_clocks), *elsewhere)
+    left_out = (clock.text for clock in wrong_clocks if clock.leaves_writes_out)
+    return NamedSnapshot(str(before), lacks=(*left_out, *elsewhere))
+
+
+def _writes_elsewhere(clients: Wiring, name: SnapshotName, until: datetime) -> tuple[str, ...]:
+    """Return warnings of writes between the snapshot and that time, outside the log archive of its generation."""
+    head = clients.bucket.head()
+    listed = clients.bucket.snapshots()
+    newest = name.generation if head is None else head.generation
+    return (
+        *unusable_snapshots(listed, name.generation, name.revision, name.taken_at, until),
+        *unrecorded_backups(clients.chunks, listed, newest, until),
+    )
 
 
 def _choose_revision(clients: Wiring, point: AtRevision, *, in_history: bool) -> NamedSnapshot | Point:
@@ -213,6 +238,12 @@ class Copy:
     entry: int  # a lower bound of the index of its last raft entry; `give-back` reads the log archive from there on
     replayed_until: datetime | None = None  # None: this command has replayed nothing on `base`
     is_before_rollback: bool = False  # it is a replay whose revisions may since stand for other data
+    replayed_revision: int | None = None  # the newest revision of a replay
+
+    @property
+    def revision(self) -> int:
+        """Its newest revision. A snapshot may hold later ones than its name says."""
+        return self.replayed_revision or self.base.name.revision
 
     @property
     def generation(self) -> GenerationNumber:
@@ -257,19 +288,31 @@ class States:
         """Open what `choose` has returned: download the snapshot, or replay to the point.
 
         Provide the copy, and the revision to read in it. That is the REVISION of NAME@REVISION, or None for the copy's
-        newest revision.
+        newest revision. Raise Refused if the state of a time may lack writes from before that time.
         """
+        with self.nearest(chosen) as (copy, lack):
+            if lack is not None:
+                raise lack.refusal("the state of that time")
+            yield copy, chosen.revision if isinstance(chosen, NamedSnapshot) else None
+
+    @contextmanager
+    def nearest(self, chosen: NamedSnapshot | Point) -> Iterator[tuple[Copy, Lack | None]]:
+        """Open what `named` does. If that may lack writes, do not refuse, but provide it with its lack."""
         if isinstance(chosen, NamedSnapshot):
             with self.snapshots.download(self.snapshots.resolve(chosen)) as (manifest, file):
-                yield Copy(manifest, file, manifest.end.index), chosen.revision
+                yield Copy(manifest, file, manifest.end.index), lack_at_a_time(chosen.lacks, f"--from {manifest.name}")
             return
 
+        lack = None
+
         def replay(tasks: ArchiveTasks, replayer: Replayer[ScratchDatabase]) -> Replay[ScratchDatabase]:
+            nonlocal lack
             result, reached = reach(tasks, replayer, chosen)
-            return self._finished(result, reached.warnings)
+            lack = lack_at_a_time(reached.lacks, f"--from {reached.selector}")
+            return self._finished(result, (warning for warning in reached.warnings if warning not in reached.lacks))
 
         with self._replayed(replay) as copy:
-            yield copy, None
+            yield copy, lack
 
     @contextmanager
     def at_end(self, end: ChunkHeader | UnreadEnd) -> Iterator[tuple[Copy, str]]:
@@ -326,4 +369,6 @@ class States:
                     # The outer `stack` owns the file, so the file stays open when the two inner blocks end.
                     with scratch.refusing():
                         file = stack.enter_context(replay.database.path.open("rb", buffering=0))
-            yield Copy(replay.base, file, replay.index, replay.facts.at, replay.is_before_rollback)
+            yield Copy(
+                replay.base, file, replay.index, replay.facts.at, replay.is_before_rollback, replay.database.revision
+            )

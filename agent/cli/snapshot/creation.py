@@ -10,6 +10,7 @@ member has another cluster ID, its snapshot is stored as an import instead.
 
 from typing import NamedTuple
 
+from agent.cli.past.lacks import lack_at_a_time
 from agent.cli.shared import console
 from agent.cli.shared.cluster import read_newest, read_statuses, serving_cluster
 from agent.cli.shared.progress import progress
@@ -149,6 +150,9 @@ def take(tasks: Tasks | SnapshotTasks, generation: GenerationNumber, expected_by
 def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
     """Store a replayed point in time as an imported snapshot, and print its manifest. Return the exit code."""
     reached = replayed.reached
+    if (lack := lack_at_a_time(reached.lacks, reached.option)) is not None:
+        raise lack.refusal(reached.asked)
+
     manifest = replayed.store()
     changed(SNAPSHOT, of_snapshot(manifest.name), manifest.name.taken_at)
     for warning in reached.warnings:

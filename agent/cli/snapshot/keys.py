@@ -4,8 +4,8 @@ The commands read the bucket, and do not touch the cluster. A replay of the log 
 this machine.
 
 `choose` turns the operator's selector into a *state*: a `NamedSnapshot`, or a point to replay to (`Point`). `States`
-downloads or replays that state, or refuses. Without a selector, `newest_state` opens the newest that this machine can
-make. A `KeyIndex` then has its keys, and prints in a message as a description of the state.
+downloads or replays that state, or refuses. Without a selector, `newest_state` opens the newest, or refuses
+too. A `KeyIndex` then has its keys, and prints in a message as a description of the state.
 """
 
 import argparse
@@ -31,13 +31,12 @@ from agent.system import durable_files
 from agent.system.clock import SystemClock
 from agent.system.layout import labelled
 from agent.system.quoting import abridged, quoted
-from agent.system.terminal import one_line
 lazy from agent.wiring.clients import Wiring
 
 _BY_DEFAULT = """\
 By default it reads the newest state, which `snapshot save` would write. If this
-machine cannot replay the log archive, as without etcd, it reads the newest
-snapshot, and warns on standard error of what that lacks."""
+machine cannot replay all of the log archive, as without etcd, it prints no key,
+and exits with 1. --from latest reads the newest snapshot, and needs no etcd."""
 _GET = f"""\
 Prints a key's value and revisions, quoted as for a shell. If the state lacks
 the key, it says when the key was deleted, as far as compaction has left that,
@@ -99,11 +98,9 @@ def _opened(
             yield copy, index
         return
 
-    # The operator expects the present. So say before any answer, even "not found", if the state may be older.
-    with newest_state(states) as (copy, lack), copy.index(None, wanted) as index:
-        if lack is not None:
-            console.note(f"warning: {index}, {_age(index)}, {lack.describe(index)}: {one_line(lack.why)}")
-        elif not index.is_replayed:  # the cluster is idle, or the log archive is off, or has stopped
+    # The operator expects the present. So say before any answer, even "not found", if the bucket ends earlier.
+    with newest_state(states) as copy, copy.index(None, wanted) as index:
+        if not index.is_replayed:  # the cluster is idle, or the log archive is off, or has stopped
             console.note(f"the bucket has no later writes than its newest snapshot, which is {_age(index)}")
         yield copy, index
 

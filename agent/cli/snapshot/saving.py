@@ -11,7 +11,8 @@ from typing import IO
 
 from agent.cli.keys.download import NamedSnapshot
 from agent.cli.keys.index import KeyIndex
-from agent.cli.past.newest_state import Lack, newest_state
+from agent.cli.past.lacks import Lack
+from agent.cli.past.newest_state import nearest_to_newest
 from agent.cli.past.point_argument import (
     HELP,
     METAVAR,
@@ -31,6 +32,7 @@ from agent.cli.snapshot.new_file import NewFile
 from agent.etcd.files import bolt
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.snapshot_digest import TRAILER_BYTES, SnapshotDigest
+from agent.model.bucket.log_archive import AtTime
 from agent.model.etcd.versions import dotted, minor_of
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
@@ -47,9 +49,10 @@ TMPDIR (default: /var/tmp). The cluster is not touched.
 
 A state that is no snapshot needs a replay of the log archive, and so etcd and
 etcdutl on this machine, and room for twice the database. On an instance, root
-replays below etcd.data_root. If the newest state cannot be replayed, the
-command saves the newest snapshot, and exits with 0. Its first line, and `lacks`
-in the JSON, then say how much the file lacks."""
+replays below etcd.data_root. If the newest state cannot be reached, as without
+etcd, the command saves an older one, and exits with 1. Its first line, and
+`lacks` in the JSON, then say how much the file lacks. --from latest saves the
+newest snapshot, and needs no etcd."""
 
 BY_REPLAY = "`--at {}` rebuilds its data from an older snapshot and the log archive"
 BY_HAND = """\
@@ -128,11 +131,11 @@ def _save(args: argparse.Namespace) -> int:
     warnings = [*doubts, *states.warnings]  # for the JSON; they are on standard error already
     if lack is not None:
         warnings.append(one_line(lack.why))
-        console.note(f"warning: {warnings[-1]}")
+        console.note(f"warning: the file may be older than the state that was asked for: {lack}")
     if damage is not None:
         warnings.append(f"THE FILE MAY NOT RESTORE: it has a damaged {damage}. {BY_REPLAY.format(index.revision)}")
         console.note(f"warning: {warnings[-1]}")
-    exit_code = 0 if damage is None else EXIT_FAILED
+    exit_code = 0 if damage is None and lack is None else EXIT_FAILED
     if accounts.root_needs_a_certificate:
         warnings.append(NEEDS_A_CERTIFICATE.replace("\n", " "))
 
@@ -176,13 +179,13 @@ def _save(args: argparse.Namespace) -> int:
 def _wanted(
     clients: Wiring, args: argparse.Namespace, states: States, doubts: tuple[str, ...]
 ) -> Iterator[tuple[Copy, Lack | None]]:
-    """Provide the state to save, and what it lacks. A state that the operator has named is exact, or is refused.
+    """Provide the state to save, and what it lacks. A snapshot's name or a revision is exact, or is refused.
 
     `doubts` say why the bucket, as of an earlier time, may be incomplete.
     """
     if args.at is None and args.source is None:
-        with newest_state(states) as (copy, lack):
-            yield copy, lack or (Lack("the bucket's versions of that time may be incomplete") if doubts else None)
+        with nearest_to_newest(states) as (copy, lack):
+            yield copy, lack or _lack_of_versions(copy, doubts)
         return
 
     # `--at` always replays. `--from` names a snapshot or a point, for which `choose` picks a snapshot or a replay.
@@ -193,8 +196,18 @@ def _wanted(
         raise Refused(
             f"a file has a snapshot's whole history: for revision {chosen.revision}, write --at {chosen.revision}"
         )
-    with states.named(chosen) as (copy, _):  # `_` is the revision of NAME@REVISION, which was refused above
-        yield copy, None
+    with states.nearest(chosen) as (copy, lack):
+        is_exact = not isinstance(args.at or args.source, AtTime)
+        yield copy, lack if lack or is_exact else _lack_of_versions(copy, doubts)
+
+
+def _lack_of_versions(copy: Copy, doubts: tuple[str, ...]) -> Lack | None:
+    """Return the lack of a state in the bucket as it was, or None if that has no `doubts`."""
+    if not doubts:
+        return None
+    option = f"--from {copy.base.name}" if copy.replayed_until is None else copy.option(copy.revision)
+    advice = f"To accept this state, pass {option}. The newest snapshot of that time is --from latest"
+    return Lack("the bucket's versions of that time may be incomplete", advice)
 
 
 def _lack_as_json(lack: Lack, state: KeyIndex) -> dict[str, object]:

@@ -64,11 +64,11 @@ def test_a_snapshots_time(times, words, capsys):
 
 @EACH_CASE
 def test_a_chunks_time(times, words):
-    check("".join(of_backups(POINT, clients_with(chunks=times).chunks, (), 1)), words)
+    check("".join(clock.text for clock in of_backups(POINT, clients_with(chunks=times).chunks, (), 1)), words)
 
 
 def test_a_snapshot_does_not_stand_in_silently_for_the_chunks_of_a_fast_clock(capsys):
-    choose(clients_with(snapshots=[(-400, -400)], chunks=[(150, -50)]), POINT)
+    assert choose(clients_with(snapshots=[(-400, -400)], chunks=[(150, -50)]), POINT).lacks
     check(capsys.readouterr().err, FAST)
 
 

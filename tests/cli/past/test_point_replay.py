@@ -145,7 +145,7 @@ def test_a_state_that_is_opened_at_a_time_comes_with_the_replays_warning(
     clock.step = timedelta(hours=1)
     write(rig, "left out")
 
-    assert snapshot(rig, "save", str(tmp_path / "saved.db"), "--at", "now", "--json") == 0
+    assert snapshot(rig, "save", str(tmp_path / "saved.db"), "--at", "now", "--json") == 1
     out, err = capsys.readouterr()
     assert json.loads(out)["revision"] == included
     (warning,) = (line for line in err.splitlines() if f"the clock of {rig.where.instance} was fast" in line)

@@ -80,6 +80,36 @@ def test_save_at_a_time_takes_no_snapshot_in_its_place(desk, tmp_path, capsys):
     assert ("replay" in said, "so this is the newest snapshot" in said) == (True, False)
 
 
+@pytest.mark.parametrize("source", [(), ("--from", "now")], ids=["by default", "now"])
+def test_without_the_archive_a_bad_newest_snapshot_makes_the_valid_one_an_older_state(desk, capsys, source):
+    desk.generation(A)
+    desk.snapshot(10, minute=1)
+    assert desk.run("snapshot", "export", *source) == 0
+
+    desk.side.bucket.mark_bad(bad := desk.snapshot(20, minute=5), "a wrong checksum")
+    assert desk.run("snapshot", "export", *source) == 1
+    assert str(bad) in capsys.readouterr().err
+    assert desk.run("snapshot", "export", "--from", "latest") == 0
+    assert desk.run("snapshot", "export", "--from", "2026-01-01 12:04 UTC") == 0
+
+    desk.snapshot(20, minute=6)
+    assert desk.run("snapshot", "export", *source) == 0
+
+
+def test_a_generation_without_a_snapshot_is_not_read_from_one_before_its_source(desk, capsys):
+    desk.generation(A)
+    desk.snapshot(10, minute=1)
+    source = desk.snapshot(20, minute=2)
+    record = replace(next_record(desk.side.bucket.manifest(source)), cluster=desk.cluster)
+    assert desk.side.bucket.create_generation(record)
+    assert desk.run("snapshot", "export") == 0
+
+    desk.side.bucket.expire([source])
+    assert desk.run("snapshot", "export") == 1
+    assert "--from latest" in capsys.readouterr().err
+    assert desk.run("snapshot", "export", "--from", "latest") == 0
+
+
 DAMAGED, ARCHIVED = Damaged("a wrong checksum"), Archived("bucket", "key", "GLACIER")
 
 

@@ -108,15 +108,22 @@ def test_a_replayed_file_lists_the_members_by_which_recover_knows_its_cluster(ri
 
 def test_without_etcd_the_snapshot_is_saved_with_what_it_lacks(rig, tmp_path, capsys):
     revision = with_two_archived_writes(rig)
-    assert save(rig, tmp_path / "out" / "text.db", NO_ETCD) == 0
-    first_line = capsys.readouterr().out.splitlines()[0]
+    assert save(rig, tmp_path / "out" / "text.db", NO_ETCD) == 1
+    assert (tmp_path / "out" / "text.db").exists()
+    out, err = capsys.readouterr()
+    assert "--from latest" in err
+    first_line = out.splitlines()[0]
     assert re.search(r"but it LACKS the last .+ of archived writes \(at least [12] revisions?\)$", first_line)
 
-    assert save(rig, tmp_path / "out" / "json.db", NO_ETCD, "--json") == 0
+    assert save(rig, tmp_path / "out" / "json.db", NO_ETCD, "--json") == 1
     said = json.loads(capsys.readouterr().out)
     assert (said["revision"], said["lacks"]["revisions"]) == (revision, rig.end.revision - revision)
     assert said["lacks"]["seconds"] > 0
     assert "etcd" in said["lacks"]["why"]
+
+    assert save(rig, tmp_path / "out" / "dry.db", NO_ETCD, "--dry-run") == 1
+    assert save(rig, tmp_path / "out" / "named.db", NO_ETCD, "--from", "latest") == 0
+    capsys.readouterr()
 
     rig.take()
     assert save(rig, tmp_path / "out" / "whole.db", NO_ETCD) == 0
@@ -131,7 +138,7 @@ def test_a_replay_that_ends_early_says_what_it_lacks(rig, tmp_path, capsys):
     rig.ship()
     rig.chunks.delete(lost.generation, [lost.number])
 
-    assert save(rig, tmp_path / "out" / "early.db", "--json") == 0
+    assert save(rig, tmp_path / "out" / "early.db", "--json") == 1
     said = json.loads(capsys.readouterr().out)
     assert said["revision"] == revision + 2
     assert "ends early" in said["lacks"]["why"]
@@ -140,7 +147,7 @@ def test_a_replay_that_ends_early_says_what_it_lacks(rig, tmp_path, capsys):
 def test_an_unreadable_log_archive_costs_no_backup_and_is_no_proof_of_the_newest_state(rig, gateway, tmp_path, capsys):
     revision = with_two_archived_writes(rig)
     gateway.spoil(r"log(/|%2F)", 403, s3_error("AccessDenied"), times=9)
-    assert save(rig, tmp_path / "out" / "denied.db", "--json") == 0
+    assert save(rig, tmp_path / "out" / "denied.db", "--json") == 1
     said = json.loads(capsys.readouterr().out)
     assert said["revision"] == revision
     assert (said["lacks"]["seconds"], said["lacks"]["revisions"]) == (None, None)

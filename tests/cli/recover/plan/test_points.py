@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from agent.cli.past.points import gap_warnings, newest_before, oldest_after, oldest_hint
+from agent.cli.past.points import end_beyond, gap_warnings, newest_before, oldest_after, oldest_hint, unusable_snapshots
 from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.locks import Keep
@@ -14,7 +14,7 @@ from agent.cli.recover.plan.report import AgentCondition, Obstacle, RecoveryRepo
 from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.stop import with_stop
-from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader
+from agent.model.bucket.log_archive import ArchiveEnd, AtRevision, AtTime, ChunkHeader, ListedChunk, UnreadEnd
 from agent.model.bucket.snapshot import Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.ids import GenerationNumber, InstanceId
@@ -209,7 +209,47 @@ def test_a_new_series_or_a_damaged_chunk_after_the_point_may_hide_writes() -> No
 
 @pytest.mark.parametrize("following", [None, LATE, ANEW])
 def test_a_snapshot_in_the_gap_is_offered(following: ChunkHeader | None) -> None:
-    assert f"`recover --from {BETWEEN}` is nearer" in gaps(following)
+    assert f"`--from {BETWEEN}` is nearer" in gaps(following)
+
+
+def test_the_time_of_a_chunk_names_its_end_even_before_a_gap() -> None:
+    assert gap_warnings(AtTime(USED.at), USED, 890, ANEW, ()) == ()
+    assert replace(POINT, is_before_rollback=True).selector == f"{POINT.at:%FT%T.%fZ}"
+
+
+@pytest.mark.parametrize(("chunk_age", "may_lack"), [(50, True), (110, True), (200, False)])
+@pytest.mark.parametrize("readable", [None, replace(LAST, end=cluster.manifest().end)])
+def test_only_a_clearly_later_snapshot_has_the_entries_of_an_unreadable_chunk(
+    readable: ChunkHeader | None, chunk_age: int, *, may_lack: bool
+) -> None:
+    newest = cluster.manifest()
+    listed = [replace(a_snapshot(newest.name), age_seconds=100)]
+    archive = ArchiveEnd(ListedChunk(LAST.number + 1, chunk_age), readable)
+    unread = UnreadEnd(LAST.generation, LAST.number + 1)
+    assert end_beyond(newest, LAST.generation, archive, listed) == (unread if may_lack else None)
+    assert end_beyond(None, LAST.generation, archive, listed) == unread
+
+
+@pytest.mark.parametrize(("stopped", "end"), [("", None), ("a chunk is missing", LAST)])
+def test_the_archive_goes_on_after_a_stored_replay_that_ended_early(stopped: str, end: ChunkHeader | None) -> None:
+    newest = cluster.manifest(replayed=Replayed(snapshot_name(), LAST.number, NOW, stopped))
+    assert end_beyond(newest, LAST.generation, ArchiveEnd(ListedChunk(LAST.number, 0), LAST), ()) == end
+
+
+@pytest.mark.parametrize(
+    ("state", "counts"),
+    [
+        ({"bad": True}, True),
+        ({"stored_bytes": None}, True),
+        ({}, False),
+        ({"committed": False}, False),
+        ({"bad": True, "undone": True}, False),
+    ],
+)
+def test_a_later_snapshot_that_was_lost_shows_missing_writes(state: dict[str, Any], *, counts: bool) -> None:
+    listed = [replace(a_snapshot(BETWEEN), **state)]
+    assert bool(unusable_snapshots(listed, BETWEEN.generation, 890, USED.at, NOW)) == counts
+    assert not unusable_snapshots(listed, BETWEEN.generation, BETWEEN.revision, USED.at, NOW)
 
 
 # ---- the other plans -------------------------------------------------------------------------------------------------
