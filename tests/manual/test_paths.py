@@ -91,3 +91,26 @@ def test_the_tour_names_functions_and_tests_that_exist() -> None:
         assert f"def {name}(" in (ROOT / "agent" / file).read_text(encoding="utf-8"), file
     for name in tests:
         assert find_test(name).startswith("tests/simulation/")
+
+
+def deletions() -> str:
+    tour = (ROOT / "contributing/architecture.md").read_text(encoding="utf-8")
+    return tour.partition("### Every other deletion")[2].partition("\n## ")[0]
+
+
+def test_each_deletion_of_the_tour_has_a_test() -> None:
+    rows = [line for line in deletions().splitlines() if line.startswith("| ") and not line.startswith("| what |")]
+    assert rows
+    for row in rows:
+        (name,) = re.findall(r"`(test_\w+)` \|$", row)
+        assert find_test(name)
+
+
+def test_the_tour_names_each_part_that_deletes_without_a_safety_check() -> None:
+    """A part is a package, or a command. The clients only carry deletions out, and `loop/` has the checked ones."""
+    deletes = re.compile(r"\.(delete\w*|expire|create_generation|compact)\b[(,]|etcd\.remove\(|rmtree\(|Termination\(")
+    files = (file.relative_to(ROOT / "agent") for file in (ROOT / "agent").rglob("*.py"))
+    deleting = (file.parts for file in files if deletes.search((ROOT / "agent" / file).read_text(encoding="utf-8")))
+    parts = {"/".join(path[:2]) if path[0] == "cli" else path[0] for path in deleting} - {"aws", "loop"}
+    assert {"cli/recover", "declared_clients", "tasks"} <= parts
+    assert [part for part in sorted(parts) if f"`{part}" not in deletions()] == []
