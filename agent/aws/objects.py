@@ -16,13 +16,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import partial
+from email.utils import parsedate_to_datetime
+from functools import lru_cache, partial
 from itertools import batched
 from typing import Any
 
 from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported, translate_key_error
 from agent.aws.permissions import object_arn, permission_for
-from agent.aws.s3_clock import parse_http_date
 from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
@@ -36,6 +36,8 @@ READS_OF_A_LISTED_OBJECT = 10
 
 MOST_REMEMBERED_ABSENCES = 1000
 """Bounds the memory of `Objects._not_found`."""
+
+_parse_date = lru_cache(1)(parsedate_to_datetime)  # each entry of a listing needs the same date
 
 
 @dataclass(frozen=True, slots=True)
@@ -342,7 +344,7 @@ class Objects:
     def age_seconds(self, key: str, answer: Mapping[str, Any], since: Any) -> float:
         """Return the seconds from the datetime `since` to the response's `Date`; at least 0. `key` is for the error."""
         try:
-            now = parse_http_date(answer["ResponseMetadata"]["HTTPHeaders"]["date"])
+            now = _parse_date(answer["ResponseMetadata"]["HTTPHeaders"]["date"])
             return max(0.0, float((now - since).total_seconds()))
         except (KeyError, TypeError, ValueError) as error:
             raise Unavailable(

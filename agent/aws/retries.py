@@ -10,13 +10,14 @@ but not a transient error. So in a complete outage of S3 the budget runs out, an
 
 An agent does not retry a timeout, because that has used up the call's time, and the next round follows. A command has
 no next round, so it uses `CommandRetries`.
-
-The loops are written out, because tenacity would add a twentieth to the processor time of each small read.
 """
 
 from collections.abc import Callable
 from datetime import timedelta
+from functools import partial
 from threading import Lock
+
+from tenacity import RetryCallState, Retrying, retry_if_exception, stop_after_attempt
 
 from agent.aws.errors import AlreadyExists
 from agent.model.faults import Refused, Unavailable
@@ -83,28 +84,29 @@ class Retries:
         caller reads the object back anyway.
         """
         deadline = self._elapsed() + RETRY_WITHIN.total_seconds()
-        attempts = 0
-        while True:
-            attempts += 1
-            try:
-                answer = request()
-            except Refused as refused:  # a refusal such as "no such key" shows that S3 works
-                self.answered()
-                if is_write and attempts > 1 and not isinstance(refused, AlreadyExists):
-                    why = f"an earlier attempt may have taken effect, and {refused}"
-                    raise Unavailable(refused.unknown.why, why, refused.unknown.denial) from refused
-                raise
-            except Unavailable as error:
-                if not is_transient(error):
-                    raise
-                pause_seconds = self._pause_seconds(attempts)
-                # The time is tested first, so that the budget is spent only on a retry that is really made.
-                if self._elapsed() + pause_seconds > deadline or not self._spend(attempts):
-                    raise
-                self._sleep(timedelta(seconds=pause_seconds))
-            else:
-                self.answered()
-                return answer
+
+        def stop(state: RetryCallState) -> bool:
+            # The time is tested first, so that the budget is spent only on a retry that is really made.
+            return self._elapsed() + state.upcoming_sleep > deadline or not self._spend(state.attempt_number)
+
+        retrying = Retrying(
+            retry=retry_if_exception(is_transient),
+            wait=lambda state: self._pause_seconds(state.attempt_number),
+            stop=stop,
+            sleep=lambda seconds: self._sleep(timedelta(seconds=seconds)),
+            reraise=True,
+        )
+        try:
+            answer = retrying(request)
+        except Refused as refused:  # a refusal such as "no such key" shows that S3 works
+            self.answered()
+            if is_write and retrying.statistics["attempt_number"] > 1 and not isinstance(refused, AlreadyExists):
+                why = f"an earlier attempt may have taken effect, and {refused}"
+                raise Unavailable(refused.unknown.why, why, refused.unknown.denial) from refused
+            raise
+
+        self.answered()
+        return answer
 
     def transfer_retry_delay(self, attempts: int) -> float | None:
         """Return the seconds to wait before a snapshot transfer repeats a request, or None if no retry is left.
@@ -143,18 +145,19 @@ class CommandRetries(Retries):
     _is_s3_silent = False
 
     def call[T](self, request: Callable[[], T], *, is_write: bool = False) -> T:
-        attempts_left = 1 if self._is_s3_silent else SLOW_READ_ATTEMPTS
-        while True:
-            attempts_left -= 1
-            try:
-                return super().call(request, is_write=is_write)
-            except Unavailable as error:
-                if is_write or error.unknown.why is not UnknownReason.TIMEOUT:
-                    raise
-                if attempts_left == 0:
-                    self._is_s3_silent = True
-                    raise
+        attempts = 1 if is_write or self._is_s3_silent else SLOW_READ_ATTEMPTS
+        retrying = Retrying(retry=retry_if_exception(_is_timeout), stop=stop_after_attempt(attempts), reraise=True)
+        try:
+            return retrying(partial(super().call, request, is_write=is_write))
+        except Unavailable as error:
+            if _is_timeout(error) and not is_write:
+                self._is_s3_silent = True
+            raise
 
     def answered(self) -> None:
         super().answered()
         self._is_s3_silent = False
+
+
+def _is_timeout(error: BaseException) -> bool:
+    return isinstance(error, Unavailable) and error.unknown.why is UnknownReason.TIMEOUT

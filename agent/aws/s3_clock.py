@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
-from functools import lru_cache, partial
+from functools import partial
 from typing import Any
 
 SLOWEST_SECONDS = 2.0
@@ -17,9 +17,6 @@ _SENT_AT = "etcd_asg_agent_sent"  # a key in botocore's context of one request
 
 # CLOCK_BOOTTIME goes on during a hibernation. macOS lacks it.
 _SINCE_BOOT = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
-
-parse_http_date = lru_cache(8)(parsedate_to_datetime)
-"""Parses a header's date. All responses of one second have the same `Date`, and each entry of a listing needs it."""
 
 
 class S3Clock:
@@ -39,7 +36,7 @@ class S3Clock:
         at = self._elapsed()
         with suppress(KeyError, ValueError, OverflowError):
             if at - event["context"][_SENT_AT] <= SLOWEST_SECONDS:
-                date = parse_http_date(event["parsed"]["ResponseMetadata"]["HTTPHeaders"]["date"])
+                date = parsedate_to_datetime(event["parsed"]["ResponseMetadata"]["HTTPHeaders"]["date"])
                 # The header has whole seconds. The middle of that second is off by at most half a second.
                 self._last = date.replace(tzinfo=date.tzinfo or UTC, microsecond=500_000), at
 

@@ -36,14 +36,14 @@ from botocore.exceptions import (
 )
 from botocore.parsers import ResponseParserError
 from botocore.utils import parse_timestamp
+from tenacity import Retrying, retry_if_exception_type, stop_after_attempt
 from urllib3.exceptions import HTTPError
 
 from agent.aws.credentials import Session
 from agent.aws.errors import EXPECTED_OWNER, AlreadyExists, ApiCall, NotFound, translate_error, translating_errors
 from agent.aws.loader import API_VERSIONS, LeanLoader
 from agent.aws.retries import Retries, is_transient
-from agent.aws.s3_clock import S3Clock, parse_http_date
-from agent.aws.shortcuts import Parsers, take_shortcuts
+from agent.aws.s3_clock import S3Clock
 from agent.model.aws.credentials import Expiring
 from agent.model.faults import CallError, Unavailable
 from agent.model.known import Unknown
@@ -158,6 +158,12 @@ Each further request at the same time would open a connection, and close it agai
 """
 
 
+RETRY_CLOSED_CONNECTION = Retrying(
+    retry=retry_if_exception_type(ConnectionClosedError), stop=stop_after_attempt(2), reraise=True
+)
+"""One retry, except for `WRITES`. The usual cause is an idle keep-alive connection that the server closed."""
+
+
 class Aws:
     """Creates boto3 clients on demand and makes calls with them. Thread-safe.
 
@@ -192,7 +198,7 @@ class Aws:
         # Save memory and CPU time.
         extra_paths = filter(None, (core.get_config_variable("data_path") or "").split(os.pathsep))
         core.register_component("data_loader", LeanLoader(extra_paths))
-        core.register_component("response_parser_factory", Parsers(_parse_time))
+        core.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=_parse_time)
 
         # Handlers for every request to S3: encryption, the bucket's expected owner, and S3's time.
         if s3_encryption:
@@ -353,19 +359,14 @@ class Aws:
     def _send(self, request: ApiCall, parameters: Mapping[str, Any], limit: Limit) -> Mapping[str, Any]:
         """Call the boto3 method and read the body. Repeat that once after a closed connection, except for `WRITES`."""
         method = getattr(self._client(request.service), (METHODS | DIAGNOSTICS | OPERATORS)[request.operation])
-        try:
+        if request.operation.startswith(WRITES):
             return _with_body(method(**parameters), limit)
-        except ConnectionClosedError:  # the usual cause is an idle keep-alive connection that the server closed
-            if request.operation.startswith(WRITES):
-                raise
-        return _with_body(method(**parameters), limit)
+        return RETRY_CLOSED_CONNECTION.copy()(lambda: _with_body(method(**parameters), limit))
 
     def _client(self, service: str) -> Any:
         with self._clients_lock:  # creating clients is not thread-safe; using them is
             if service not in self._clients:
                 self._clients[service] = self._new_client(service, self._config)
-                if service == "s3":
-                    take_shortcuts(self._clients[service])
             return self._clients[service]
 
     def _new_client(self, service: str, config: Config) -> Any:
@@ -381,14 +382,12 @@ def region_of_profile(profile: str) -> str:
 
 
 def _parse_time(value: Any) -> datetime:
-    """Parse a timestamp of a response, with shortcuts for a body's `2026-09-18T08:22:00.000Z` and a header's form.
+    """Parse a timestamp of a response, with a shortcut for the usual form, such as `2026-09-18T08:22:00.000Z`.
 
     botocore's own parser guesses the format, which takes two thirds of a listing's CPU time.
     """
     if isinstance(value, str) and value.endswith("Z"):
         return datetime.fromisoformat(value)
-    if isinstance(value, str) and value.endswith(" GMT"):
-        return parse_http_date(value)
     return parse_timestamp(value)
 
 
