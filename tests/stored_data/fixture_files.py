@@ -3,6 +3,7 @@
     SITE/bucket/KEY         each object below the cluster's prefix
     SITE/earlier/N/KEY      the earlier states of an object that was overwritten
     SITE/parameters/NAME    each parameter of the cluster's CAs
+    SITE/client-files/NAME  the parameter of each declared client
     SITE/disk/              an instance's data root
     SITE/state/             that instance's state directory, with its TLS keys
     expected.json           what the clients wrote, in the scene `life`
@@ -23,8 +24,8 @@ from tests.kit.releases import Release
 FOLDER = Path(__file__).with_name("releases")
 SUFFIX = ".tar.gz"
 EXPECTED = "expected.json"
-PARAMETERS = "/etcd-asg-agent/lab"
-"""The path of a lab's CAs in Parameter Store."""
+PARAMETERS = {"parameters": "/etcd-asg-agent/lab", "client-files": "/etcd-asg-agent-clients/lab"}
+"""A site's folders of parameters, each with its path in a lab's Parameter Store."""
 
 
 @dataclass(frozen=True)

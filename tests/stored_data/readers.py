@@ -20,6 +20,8 @@ from agent.bucket.client_store import ClientStore
 from agent.bucket.notices import Notices
 from agent.bucket.publications import Publications
 from agent.bucket.snapshot_store import SnapshotStore
+from agent.declared_clients.declarations import declarations_in
+from agent.declared_clients.parameters import ClientParameters
 from agent.etcd.files.inspection import inspect_files
 from agent.host import expiring_copies, history_file, identity_file, version_note
 from agent.model.aws.ebs import Owner
@@ -244,6 +246,12 @@ def client_record(stored: Stored) -> Any:
     return whole(stored, ClientStore(stored.objects).records().get(ClientPlace(*stored.parts)))
 
 
+def declared_clients(stored: Stored) -> Any:
+    found = stored.objects.read(stored.key, declarations_in)
+    assert [client.name for client in found] == sorted(stored.document["clients"])
+    return found
+
+
 # ---- backups ---------------------------------------------------------------------------------------------------------
 
 
@@ -339,10 +347,18 @@ def certificate_set(stored: Stored) -> Any:
 
 
 def authority(stored: Stored) -> Any:
-    store = AuthorityStore(stored.objects.aws, PARAMETERS, "", stored.document["cluster"], partial(datetime.now, UTC))
+    path = PARAMETERS["parameters"]
+    store = AuthorityStore(stored.objects.aws, path, "", stored.document["cluster"], partial(datetime.now, UTC))
     keys = store.keys(store.authorities().trusted)[int(stored.parts[0])]
     assert keys.clients.certificate == stored.document["clients"]["certificate"]
     return keys
+
+
+def client_files(stored: Stored) -> Any:
+    found = ClientParameters(stored.objects.aws, PARAMETERS["client-files"], "").published()[stored.parts[0]]
+    assert found is not None
+    assert (found.user, found.password) == (stored.document["user"], stored.document.get("password"))
+    return found
 
 
 def skip(_stored: Stored) -> Any:
@@ -378,6 +394,7 @@ KINDS: dict[str, tuple[str, Callable[[Stored], Any]]] = {
     "restart request": (r"bucket/assembly/restart\.json", restart_request),
     "hold": (r"bucket/hold\.json", hold),
     "client record": (r"bucket/clients/([^/]+)/([^/]+)\.json", client_record),
+    "declared clients": (r"bucket/declared-clients\.json", declared_clients),
     "probe": (r"bucket/probe\.json", skip),  # only its existence counts
     "manifest": (rf"{SNAPSHOT}\.json", lambda s: whole(s, s.bucket.manifest(s.snapshot))),
     "snapshot": (rf"{SNAPSHOT}\.db\.zst", snapshot_data),
@@ -392,6 +409,7 @@ KINDS: dict[str, tuple[str, Callable[[Stored], Any]]] = {
     "quarantined data": (rf"{COPY}/data/member/snap/db", etcd_data),
     "expiry note": (r"disk/quarantine/([^/]+)/may-expire\.json", expiry_note),
     "history": (r"disk/history\.json", history),
+    "sign of life": (r"disk/sign-of-life\.json", lambda s: whole(s, history_file.read_sign(s.path.parent))),
     "etcd's version": (r"disk/etcd-version", etcd_version),
     "lock": (r"disk/etcd\.lock", skip),  # it means something only while an etcd holds it
     "certificates on the data volume": (r"disk/tls/([^/]+)/about\.json", certificate_set),
@@ -399,6 +417,7 @@ KINDS: dict[str, tuple[str, Callable[[Stored], Any]]] = {
     "PEM file": (r"(?:disk/tls|state)/[^/]+/[\w-]+\.(?:crt|key)", skip),  # etcd reads these
     "link to the certificates": (r"disk/tls/current", skip),
     "CA": (r"parameters/(\d{6})/authority", authority),
+    "client's files": (r"client-files/([^/]+)", client_files),
 }
 """For each kind, the pattern of its names in a site's folder, and its reader."""
 

@@ -22,7 +22,6 @@ from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.model.bucket.snapshot import SUFFIXES, Origin
 from agent.model.hold import Hold
-from agent.model.host.sign_of_life import SignOfLife
 from lab.client import Lab
 from lab.etcd import members
 from lab.spec import LabSpec
@@ -43,7 +42,7 @@ each_of_the_releases = pytest.mark.parametrize("release", RELEASES, ids=lambda r
 
 WITHIN_S = 120.0
 
-NOT_YET_RELEASED: set[type] = {SignOfLife}
+NOT_YET_RELEASED: set[type] = set()
 """The documents that only this checkout writes. Empty it once the next release has its fixtures."""
 
 OpenAll = Callable[[Release], list[Opened]]
@@ -61,9 +60,10 @@ def open_all(gateway: Gateway, tmp_path_factory: pytest.TempPathFactory) -> Open
         assert sites, f"there are no fixtures: run `make stored-data RELEASE={release.name}`"
         opened = []
         for site in sites:
-            for name, path in files_in(site / "parameters").items():
-                parameter = {"Name": f"{PARAMETERS}/{name}", "Value": path.read_text(), "Type": "SecureString"}
-                client("ssm").put_parameter(**parameter, Overwrite=True)
+            for kind, below in PARAMETERS.items():
+                for name, path in files_in(site / kind).items():
+                    parameter = {"Name": f"{below}/{name}", "Value": path.read_text(), "Type": "SecureString"}
+                    client("ssm").put_parameter(**parameter, Overwrite=True)
             opened += open_site(site, Objects(aws, REAL, uuid4().hex, LabSpec.cluster))
         return opened
 
@@ -117,6 +117,8 @@ def test_the_fixtures_hold_each_kind_that_the_agent_knows(open_all: OpenAll) -> 
     assert causes == {"first", "adopted", "quorum-lost", "operator", "rewritten", "moved"}
     assert any(record.filed_as for record in records)
     assert any(entry.retired for entry in values("volume entry"))
+    assert {notice.lacks_certificate for notice in values("notice")} == {True, False}
+    assert {files.password is None for files in values("client's files")} == {True, False}
     assert any(hold.decided for hold in values("hold"))
     assert {b'.raised"' in each.content for each in opened if each.kind == "claim"} == {True, False}
 

@@ -118,10 +118,10 @@ class ReleasedSite:
                 for number, content in enumerate(earlier, start=1):
                     _write(folder / "earlier" / str(number) / key, content)
 
-        found = self.lab.aws("ssm").get_parameters_by_path(Path=PARAMETERS, Recursive=True, WithDecryption=True)
-        for parameter in found["Parameters"]:
-            name = parameter["Name"].removeprefix(f"{PARAMETERS}/")
-            _write(folder / "parameters" / name, parameter["Value"].encode())
+        for kind, path in PARAMETERS.items():
+            found = self.lab.aws("ssm").get_parameters_by_path(Path=path, Recursive=True, WithDecryption=True)
+            for parameter in found["Parameters"]:
+                _write(folder / kind / parameter["Name"].removeprefix(f"{path}/"), parameter["Value"].encode())
 
         # Each file of etcd's raft log has 64 MB, nearly all zeros. With holes in their place, tar leaves them out.
         for source, name in ((self.instance.disk, "disk"), (self.instance.folder / STATE_DIRECTORY, "state")):

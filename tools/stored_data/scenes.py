@@ -8,10 +8,12 @@ import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from lab import old_cluster
+from lab.declared_clients import declare, published
 from lab.spec import ACCOUNT, LabSpec
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import identity
@@ -313,6 +315,19 @@ def replayed(stage: Stage) -> None:
         site.wait_serving(2)
 
 
+def declared(stage: Stage) -> None:
+    """A cluster with two declared clients starts, after its instance has said in a notice why it could not."""
+    with stage.site(instances=0, settings={**SETTINGS, "tls": {"mode": "ca"}}) as site:
+        declare(site.lab, app={"prefixes": ["/app/"]}, patroni={"prefixes": ["/service/"], "gateway": True})
+        with site.lab.injecting(service="ec2", status=403, code="UnauthorizedOperation"):
+            site.lab.scale(1)
+            site.wait_stored("assembly/notices/")
+        site.wait_serving(1)
+        for client in ("app", "patroni"):
+            wait_until(partial(published, site.lab, client), WITHIN_S, f"the files of {client}", every_s=1)
+            site.wait_stored(f"clients/{client}/")
+
+
 SCENES: dict[Callable[[Stage], None], str] = {
     life: "0.1.0",
     secured: "0.1.0",
@@ -321,5 +336,6 @@ SCENES: dict[Callable[[Stage], None], str] = {
     moved: "0.3.0",
     revived: "0.8.0",
     replayed: "0.8.0",
+    declared: "0.9.0",
 }
 """Each scene, and the first release that can play it."""
