@@ -73,13 +73,6 @@ def options_of(given: argparse.Namespace) -> Options:
 
 def debian_for(given: argparse.Namespace, options: Options) -> str:
     has_earlier_image = bool(image_options.recorded_in(given.into) or image_options.image_in(given.into))
-    has_ready_package = bool(given.package or options.variables.get("packages"))
-    is_named = image_debian.VARIABLE in options.variables
-
-    # The package of 0.8.0 chose the Debian, so this very command may have built that cluster on either.
-    if has_ready_package and may_have_a_cluster(given.into) and not (is_named or has_earlier_image):
-        raise Failed(image_debian.UNKNOWN)
-
     debian = image_debian.chosen(options.variables, has_earlier_image=has_earlier_image)
     is_asked_for = image_debian.VARIABLE in dict(given.var)
     if has_earlier_image and debian == image_debian.EARLIER and not is_asked_for:

@@ -11,10 +11,6 @@ EARLIER = "12"
 
 OTHER_SYSTEMS = "On another system, install the agent's package in your own image: docs/tasks/install.md"
 STAYS = f"This folder stays on Debian {EARLIER}. To move it to Debian {DEFAULT}, pass --var {VARIABLE}={DEFAULT}."
-UNKNOWN = (
-    "Nothing was built. This folder may have a cluster, but its Debian is unknown, and the package fits every one. "
-    f"Pass --var {VARIABLE}={EARLIER} or {DEFAULT}, as its image's description says. A new cluster takes {DEFAULT}."
-)
 
 
 def chosen(variables: Mapping[str, str | None], *, has_earlier_image: bool) -> str:

@@ -47,9 +47,9 @@ def require_valid(variables: Mapping[str, str | None]) -> None:
             raise Failed(f"Nothing was built. The variable {name} must be {FORMS[name][1]}.")
 
     packages = variables.get("packages")
-    if packages is not None and not any((ROOT / packages).glob("etcd-asg-agent_*-[0-9]_*.deb")):
+    if packages is not None and not any((ROOT / packages).glob("etcd-asg-agent_*.deb")):
         raise Failed(
-            f"Nothing was built. The variable packages names {ROOT / packages}, which has no .deb of this release. "
+            f"Nothing was built. The variable packages names {ROOT / packages}, which has no .deb of the agent. "
             "Leave it out, or pass a ready package as --package."
         )
 

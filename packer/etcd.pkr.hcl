@@ -123,7 +123,7 @@ variable "packages" {
   default     = "dist/packages"
 
   validation {
-    condition     = length(fileset(abspath(var.packages), "etcd-asg-agent_*-[0-9]_*.deb")) > 0
+    condition     = length(fileset(abspath(var.packages), "etcd-asg-agent_*.deb")) > 0
     error_message = "There is no package of the agent in that folder: make packages PACKAGES='--target deb'."
   }
 }
@@ -154,8 +154,7 @@ variable "session_manager" {
 
 locals {
   # abspath: fileset resolves paths relative to this template, everything else relative to Packer's working directory.
-  # The pattern leaves out the packages of earlier releases, whose names end in a distribution.
-  packages = [for each in sort(fileset(abspath(var.packages), "etcd-asg-agent_*-[0-9]_*.deb")) : "${var.packages}/${each}"]
+  packages = [for each in sort(fileset(abspath(var.packages), "etcd-asg-agent_*.deb")) : "${var.packages}/${each}"]
 
   has_own_base = var.base_image_id != ""
   ssh_username = local.has_own_base ? var.ssh_username : "admin"

@@ -1,7 +1,6 @@
 """Builds what `make delivery` tests beside this commit's .deb. The tests themselves have no network.
 
-- A folder with the last release's version as its name: the packages of that release. Each Debian gets a tree with
-  the Python that they need.
+- A folder with the last release's version as its name: the packages of that release.
 - `next/`: those of this checkout, with a higher version and a changed default settings file.
 - `release/`: what `make release` builds, with one package.
 """
@@ -11,11 +10,9 @@ import os
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterable
 from pathlib import Path
 
-from tests.delivery.booted import copied
-from tests.delivery.paths import BUILDS, DEBIANS, Debian
+from tests.delivery.paths import BUILDS
 from tests.kit.checkout import ROOT
 from tests.kit.releases import LAST_RELEASE
 
@@ -23,10 +20,9 @@ NEXT_VERSION = "999.0.0"
 NEW_DEFAULT = "# a line that the next version adds"
 
 
-def build(source: Path, targets: Iterable[str], arch: str, into: Path) -> None:
+def build(source: Path, arch: str, into: Path) -> None:
     shutil.rmtree(into, ignore_errors=True)
-    options = (word for target in targets for word in ("--target", target))
-    command = [f"{source}/packer/package/build", *options, "--arch", arch, "--into", str(into)]
+    command = [f"{source}/packer/package/build", "--arch", arch, "--into", str(into)]
     subprocess.run(command, env={**os.environ, "SOURCE_DATE_EPOCH": "1700000000"}, check=True)
 
 
@@ -53,27 +49,15 @@ def check_out_next(folder: Path) -> None:
         printing.write(f"\n_example = example\nexample = lambda: _example() + '{NEW_DEFAULT}\\n'\n")
 
 
-def add_python(debian: Debian) -> None:
-    subprocess.run(["rm", "-rf", debian.with_python], check=True)
-    root = copied(debian.tree, debian.with_python)
-    script = "apt-get update && apt-get install --yes --no-install-recommends python3"
-    subprocess.run(["chroot", root, "sh", "-c", script], check=True, capture_output=True)
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("arch")
     args = parser.parse_args()
-    for name, check_out, targets in (
-        (LAST_RELEASE.name, LAST_RELEASE.check_out, (*DEBIANS, "amazon2023")),
-        ("next", check_out_next, ("deb", "rpm")),
-    ):
+    for name, check_out in ((LAST_RELEASE.name, LAST_RELEASE.check_out), ("next", check_out_next)):
         with tempfile.TemporaryDirectory() as folder:
             check_out(Path(folder))
-            build(Path(folder), targets, args.arch, BUILDS / name)
+            build(Path(folder), args.arch, BUILDS / name)
     build_release(args.arch, BUILDS / "release")
-    for debian in DEBIANS.values():
-        add_python(debian)
 
 
 if __name__ == "__main__":

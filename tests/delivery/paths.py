@@ -22,9 +22,8 @@ PACKER = ROOT / "packer"
 TEMPLATES = ("etcd.pkr.hcl", "plugins.pkr.hcl")
 
 
-def the_deb(build: str = PACKAGES.name, target: str = "") -> Path:
-    """Return a build's .deb. The last release has one for each Debian, so it needs a `target`."""
-    (package,) = (BUILDS / build).glob(f"*{target}_*.deb")
+def the_deb(build: str = PACKAGES.name) -> Path:
+    (package,) = (BUILDS / build).glob("*.deb")
     return package
 
 
@@ -41,11 +40,6 @@ class Debian:
     @property
     def tree(self) -> Path:
         return self.folder / "tree"
-
-    @property
-    def with_python(self) -> Path:
-        """The tree, with the Python that the last release's package needs."""
-        return self.folder / "with-python"
 
     @property
     def downloaded(self) -> Path:

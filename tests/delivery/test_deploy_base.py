@@ -37,19 +37,6 @@ def test_only_the_variable_moves_a_folder_to_another_debian(
     assert image_debian.chosen(variables, has_earlier_image=has_earlier_image) == expected
 
 
-@pytest.mark.parametrize(("package", "variables"), [(Path("a.deb"), {}), (None, {"packages": "dist/packages"})])
-def test_a_ready_package_does_not_choose_the_debian_of_a_cluster_without_a_record(
-    package: Path | None, variables: dict[str, str], tmp_path: Path
-) -> None:
-    given = Namespace(into=tmp_path, package=package, var=[])
-    assert debian_for(given, Options(variables=variables)) == "13"
-
-    (tmp_path / "main.tf").touch()
-    with pytest.raises(Failed, match="its Debian is unknown"):
-        debian_for(given, Options(variables=variables))
-    assert debian_for(given, Options(variables=variables | {"debian_version": "12"})) == "12"
-
-
 @pytest.mark.parametrize("version", ["11", "trixie", ""])
 def test_another_version_is_refused(version: str) -> None:
     with pytest.raises(Failed, match=r"must be 13 or 12\. .*docs/tasks/install\.md"):

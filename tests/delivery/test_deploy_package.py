@@ -19,7 +19,7 @@ def test_a_package_that_fits_is_accepted_under_any_name(architecture: str | None
     "other",
     [
         {"architecture": "arm64"},
-        {"version": "0.8.0-1~debian13"},
+        {"version": "0.9.0-1"},
         {"name": "etcd-server"},
     ],
 )

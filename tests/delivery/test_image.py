@@ -19,17 +19,16 @@ from lab.aws.foundation import client
 from lab.client import Lab
 from lab.spec import IMDS_PORT, REGION
 from packer.etcd import build
-from tests.delivery.booted import Booted, booted, copied, group_of_one, layered
+from tests.delivery.booted import Booted, booted, copied, group_of_one
 from tests.delivery.lab_instance import IN_A_CONTAINER, TO_THE_LAB, configure, identity_on, serves
 from tests.delivery.marks import ON_THE_IMAGE
-from tests.delivery.paths import USER_DATA, Debian, the_deb
+from tests.delivery.paths import USER_DATA, Debian
 from tests.delivery.releases import ARCH
 from tests.delivery.units import AGENT, ETCD, MOUNT, VOLUME
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import wait_until
 from tests.kit.manual.pages import Blocks, runs
-from tests.kit.releases import LAST_RELEASE
 
 pytestmark = ON_THE_IMAGE
 
@@ -101,17 +100,6 @@ def bare(debian: Debian, tmp_path_factory: pytest.TempPathFactory) -> Iterator[P
     root = copied(debian.image, tmp_path_factory.mktemp("image") / "root")
     yield root
     shutil.rmtree(root)
-
-
-@pytest.mark.parametrize("install", ["dpkg --install", "apt-get install --yes --allow-downgrades"])
-def test_no_older_package_takes_away_the_python_of_the_volumes_programs(install, debian, tmp_path):
-    with layered(debian.image, tmp_path) as root:
-        shutil.copy(the_deb(LAST_RELEASE.name, debian.target), root / "root/released.deb")
-        command = ["chroot", root, *install.split(), "/root/released.deb"]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        assert done.returncode != 0
-        assert "etcd-asg-agent-image" in done.stdout + done.stderr
-        subprocess.run(["chroot", root, "/usr/local/sbin/etcd-data-volume", "--help"], check=True)
 
 
 @pytest.mark.parametrize(

@@ -92,7 +92,6 @@ def test_packer_validates_it(checkout: Checkout) -> None:
 
 @pytest.mark.delivery
 def test_packages_are_taken_from_where_they_are_made_and_without_any_nothing_is_begun(checkout: Checkout) -> None:
-    (checkout.root / PACKAGE).with_name("etcd-asg-agent_0.8.0-1~debian13_amd64.deb").touch()
     assert checkout.packer("console", "-var", SSH_FROM, asked="local.packages").stdout.split('"')[1::2] == [PACKAGE]
     (checkout.root / PACKAGE).unlink()
     done = checkout.packer("validate", "-var", SSH_FROM)  # as `build` does before anything else

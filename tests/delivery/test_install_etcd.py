@@ -74,7 +74,7 @@ def test_the_sbom_and_the_licences_are_always_those_of_the_installed_etcd(machin
     assert documents_after("--version", version, "--sha256", machine.releases.publish(version)) == {}
 
     assert documents_after("--version", version, "--from", machine.builds) == of_the_build
-    fake_build(machine.builds, version, documents=())  # as 0.8.0 builds it
+    fake_build(machine.builds, version, documents=())
     assert documents_after("--version", version, "--from", machine.builds) == {}
 
 

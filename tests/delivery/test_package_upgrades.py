@@ -28,8 +28,7 @@ pytestmark = [
 
 @pytest.fixture
 def root(tmp_path: Path) -> Iterator[Path]:
-    """This Debian has the Python of Amazon Linux, so it can run the last release's .rpm too."""
-    yield copied(DEBIAN_12.with_python, tmp_path / "root")
+    yield copied(DEBIAN_12.tree, tmp_path / "root")
     shutil.rmtree(tmp_path / "root")
 
 
@@ -40,7 +39,7 @@ def run(*command: str | Path) -> str:
 
 
 def dpkg_install(root: Path, build: str, *options: str) -> None:
-    shutil.copy(the_deb(build, DEBIAN_12.target if build == RELEASED else ""), root / "root/package.deb")
+    shutil.copy(the_deb(build), root / "root/package.deb")
     run("chroot", root, "dpkg", *options, "--install", "/root/package.deb")
 
 
@@ -96,12 +95,11 @@ def test_an_rpm_keeps_edited_settings_without_asking(root: Path) -> None:
 
 
 @pytest.mark.skipif(shutil.which("rpm") is None, reason="needs rpm")
-def test_an_rpm_goes_back_and_leaves_nothing_of_its_python(root: Path) -> None:
+def test_an_rpm_goes_back(root: Path) -> None:
     rpm = ("rpm", "--root", str(root), "--nodeps")
     run(*rpm, "--install", *(BUILDS / "next").glob("*.rpm"))
     run(*rpm, "--upgrade", "--oldpackage", *(BUILDS / RELEASED).glob("*.rpm"))
     assert RELEASED in agent(root, "--version")
-    assert not (root / "opt/etcd-asg-agent/python").exists()
 
 
 def test_a_failed_upgrade_leaves_the_installed_deb_as_it_was(root: Path) -> None:

@@ -104,7 +104,7 @@ def test_a_package_is_newer_than_the_last_release_and_not_newer_than_its_own() -
         return subprocess.check_output(["dpkg-deb", "--field", package, "Version"], text=True).strip()
 
     final = f"{__version__.partition('.dev')[0]}-1"
-    for comparison in (("gt", version(the_deb(LAST_RELEASE.name, DEBIAN_12.target))), ("le", final)):
+    for comparison in (("gt", version(the_deb(LAST_RELEASE.name))), ("le", final)):
         subprocess.run(["dpkg", "--compare-versions", version(the_deb()), *comparison], check=True)
 
 

@@ -16,10 +16,10 @@ BACKOFF = "usr/lib/systemd/system/etcd-asg-agent.service.d/backoff.conf"
 
 
 def test_a_member_is_upgraded_goes_back_and_keeps_its_data_and_keys_after_a_purge(debian, tmp_path):
-    released, ours = the_deb(LAST_RELEASE.name, debian.target), the_deb()
+    released, ours = the_deb(LAST_RELEASE.name), the_deb()
     with (
         group_of_one(tmp_path / "lab", tls={"mode": "ca"}) as lab,
-        layered(debian.with_python, tmp_path / "machine") as root,
+        layered(debian.tree, tmp_path / "machine") as root,
     ):
         (instance,) = lab.instances()
         install(root, released, *versions.default().folder.iterdir())
@@ -29,25 +29,23 @@ def test_a_member_is_upgraded_goes_back_and_keeps_its_data_and_keys_after_a_purg
             def command(*words):
                 return machine.run("env", *way_to(lab, instance), "etcd-asg-agent", *words).stdout
 
-            def switch_to(package, version, interpreter):
+            def switch_to(package, version):
                 command("etcdctl", "put", f"before {version}", "kept")
                 agent = pid(machine, AGENT)
                 machine.run("dpkg", "--install", f"/root/{package.name}")
                 wait_until(lambda: pid(machine, AGENT) not in (0, agent) and serves(machine), 90, "the next agent")
 
                 assert version in command("--version")
-                assert machine.run("cat", f"/proc/{pid(machine, AGENT)}/cmdline").stdout.startswith(interpreter)
+                assert machine.run("cat", f"/proc/{pid(machine, AGENT)}/cmdline").stdout.startswith(PYTHON)
                 assert (pid(machine, ETCD), identity_on(machine)) == member
                 assert command("etcdctl", "get", f"before {version}", "--print-value-only") == "kept\n"
                 assert (root / BACKOFF).exists() == (debian.target == "debian13")
 
             wait_until(lambda: serves(machine), 90, "a cluster that serves")
             member = pid(machine, ETCD), identity_on(machine)
-            switch_to(ours, __version__, PYTHON)
-            switch_to(released, LAST_RELEASE.name, "/usr/bin/python3")
-            assert not (root / "opt/etcd-asg-agent/python").exists()
-
-            switch_to(ours, __version__, PYTHON)
+            switch_to(ours, __version__)
+            switch_to(released, LAST_RELEASE.name)
+            switch_to(ours, __version__)
             machine.run("dpkg", "--purge", "etcd-asg-agent")
             assert list(root.glob("opt/*")) == []
             assert not (root / BACKOFF).parent.exists()
