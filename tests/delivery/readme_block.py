@@ -38,9 +38,9 @@ def with_the_labs_ids(text: str, lab: Lab) -> str:
 
 
 def pinned_to(clone: Path, commit: str, lab: Lab) -> str:
-    """Return the block as production.md has a user fill it in."""
-    block = Block("README.md", terraform_block()).filled({"REPOSITORY_URL": f"file://{clone}", "COMMIT": commit})
-    return with_the_labs_ids(block.script, lab)
+    """Return the block of the clone's README as production.md has a user fill it in."""
+    block = Block("README.md", terraform_block((clone / "README.md").read_text()))
+    return with_the_labs_ids(block.filled({"REPOSITORY_URL": f"file://{clone}", "COMMIT": commit}).script, lab)
 
 
 def beside_the_modules(folder: Path) -> str:

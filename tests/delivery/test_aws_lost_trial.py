@@ -182,7 +182,7 @@ def test_a_trial_of_the_last_release_is_removed_by_the_advised_command(user: Use
     shutil.rmtree(checkout)
     LAST_RELEASE.check_out(checkout)
     as_if_built(checkout / ".cache/etcd-builds")
-    package = empty_deb(user.home / "released.deb", version=f"{LAST_RELEASE.name}-1~debian13")
+    package = empty_deb(user.home / "released.deb", version=f"{LAST_RELEASE.name}-1")
     name, others = create_and_lose_a_trial(user, f"--package {package}")
 
     listed = user.types(f"deploy/trial down {REGION}", code=1)

@@ -1,22 +1,23 @@
-"""The changelog's upgrade steps, under write load, on the clusters of the last release's README and production example.
+"""The changelog's upgrade steps, under write load, on the cluster of the last release's README.
 
 The emulated AWS installs nothing, so the packages are empty. The lab instead gives each instance the agent and the line
 of etcd that its image's description names. The user's command is this checkout's throughout, as after the first step.
 """
 
+import json
 import re
 import tomllib
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
 
 from agent import __version__
 from lab.etcd.members import ClientTls
 from lab.spec import REGION
-from tests.delivery import released_cluster, security_groups
+from tests.delivery import application, security_groups, small_production
 from tests.delivery.debs import VERSION, empty_deb
 from tests.delivery.readme_block import edit, security_group
-from tests.delivery.released_cluster import main_tf
 from tests.delivery.security_groups import NEEDS_A_FIREWALL, admitted
 from tests.delivery.small_production import IN_ITS_FOLDER, WITHIN_S, make_a_clone_of_the_release, public_subnet
 from tests.delivery.user import MARKS, User
@@ -44,30 +45,28 @@ def provider() -> int:
     return OLDEST.provider
 
 
-@pytest.mark.parametrize("recipe", ["readme", "production-example"])
-def test_the_upgrade_steps_lose_no_write_and_no_client(user: User, recipe: str) -> None:
-    checks_out, checks, builds, repoints, adds, replaces, moves, applies, waits = upgrade_steps()
-    assert [each for step in (checks_out, repoints, adds, replaces, moves) for each in step.commands] == [], "type it"
+def main_tf(user: User) -> Path:
+    return user.home / "infra/etcd/main.tf"
+
+
+def test_the_upgrade_steps_lose_no_write_and_no_client(user: User) -> None:
+    checks_out, checks, builds, repoints, applies, waits = upgrade_steps()
+    assert checks_out.commands == repoints.commands == [], "type it"
     (status,), (build,), (asks_the_group,) = checks.commands, builds.commands, waits.commands
 
     lab, commit = user.lab, make_a_clone_of_the_release(user)
     cluster = Cluster(user, Versions(LAST_RELEASE, user.home), status)
-    cluster.create_by_the_released(recipe)
+    cluster.create_by_the_released_readme()
     before, first_call = cluster.as_seen_from_outside(), lab.last_call()
-    assert bool(before["subscriptions"]) == bool(before["policies"]) == (recipe == "production-example")
+    assert all(before.values())
 
     with steady_load(lab, WRITES_A_SECOND) as clients:
         clients.grows()
         user.types(f"git checkout -qf {commit}")
         cluster.wait_healthy(agent=LAST_RELEASE.name, etcd_line=LAST_RELEASE.etcd_line)
 
-        image = cluster.build(build)
+        cluster.build(build)
         edit(main_tf(user), r'(?<=\?ref=)[^"]+', commit)
-        if recipe == "readme":
-            edit(main_tf(user), r"ami-\w+", image)
-            released_cluster.edit_the_readmes_block(user, adds)
-        else:
-            released_cluster.edit_the_production_example(user, replaces, moves)
         cluster.roll_out(applies, asks_the_group)
         cluster.wait_healthy(agent=__version__, etcd_line=LAST_RELEASE.etcd_line)
         clients.grows()
@@ -83,7 +82,7 @@ def test_the_upgrade_steps_lose_no_write_and_no_client(user: User, recipe: str) 
     assert {actions for _, actions in after["alarms"]} == {topic}
     assert len(after["policies"]) == 1
     assert ("ops", "prod-etcd", 2380) in after["ports"]
-    assert cluster.reads_as_its_first_client() == "hello\nworld\n"
+    assert cluster.reads_as_its_first_client().endswith("/app/hello\nworld\n")
 
 
 @dataclass
@@ -95,39 +94,36 @@ class Cluster:
     status: str
     etcd_of_images: dict[str, str] = field(default_factory=dict)
     connects: str = ""
-    """What the first client types to name the released endpoint, and its certificate."""
+    """What the declared client types to name the released endpoint, and its files."""
 
-    def create_by_the_released(self, recipe: str) -> None:
+    def create_by_the_released_readme(self) -> None:
         user, lab = self.user, self.user.lab
         lab.change(agent_command=self.agents.lab["agent_command"])
         user.environment["AWS_REGION"] = REGION
-        builds = f"deploy/image {REGION} --subnet {public_subnet(lab)} --into ~/infra/etcd"
-        if recipe == "readme":
-            released_cluster.save_the_readmes_block(user, self.build(builds, released=True))
-        else:
-            self.build(f"{builds} --var session_manager=true", released=True)
-            released_cluster.copy_the_production_example(user)
+        where = f"--subnet {public_subnet(lab)} --into ~/infra/etcd"
+        self.build(f"deploy/image {REGION} {where} --var session_manager=true", released=True)
+        small_production.save_the_readmes_block(user)
         user.types(f"{IN_ITS_FOLDER}terraform init\nterraform apply")
 
-        user.types(IN_ITS_FOLDER + user.types(f"{IN_ITS_FOLDER}terraform output -raw first_client"))
-        files = main_tf(user).with_name("app")
-        lab.tls = ClientTls(files / "ca.crt", files / "app.crt", files / "app.key")
+        # The test itself lists the members, and writes outside the declared client's prefix.
+        files = user.home / "root"
+        user.types(f"etcd-asg-agent tls issue --cluster prod --client root --out {files}")
+        lab.tls = ClientTls(files / "ca.crt", files / "root.crt", files / "root.key")
         wait_whole(lab, 3, WITHIN_S)
 
-        (balancer,) = lab.aws("elbv2").describe_load_balancers()["LoadBalancers"]
-        self.connects = (
-            f"etcdctl --endpoints https://{balancer['DNSName']}:2379 --dial-timeout 30s --command-timeout 30s "
-            f"--cacert {files}/ca.crt --cert {files}/app.crt --key {files}/app.key"
-        )
+        outputs = json.loads(user.types(f"{IN_ITS_FOLDER}terraform output -json"))
+        self.connects = f"{IN_ITS_FOLDER}{outputs['etcdctl']['value']}\n"
         wait_until(lambda: lab.balancer().chosen, WITHIN_S, "a target", 1)
-        self._application().types(f"{self.connects} put hello world")
+        fetches = outputs["fetch_commands"]["value"]["app"]
+        self._application().types(f"{IN_ITS_FOLDER}{fetches}\n{self.connects}etcdctl put /app/hello world")
 
     def reads_as_its_first_client(self) -> str:
-        return self._application().types(f"{self.connects} get hello")
+        """Read with the files that it has fetched before the upgrade."""
+        return self._application().types(f"{self.connects}etcdctl get /app/hello")
 
     def _application(self) -> User:
         security_groups.enforce(self.user.lab)
-        return security_groups.machine_in("app", self.user)
+        return application.machine(security_groups.machine_in("app", self.user))
 
     def as_seen_from_outside(self) -> dict[str, set]:
         """Return what clients, Prometheus and operators rely on. SNS gives a new subscription a new ARN."""
@@ -151,9 +147,9 @@ class Cluster:
             },
         }
 
-    def build(self, command: str, *, released: bool = False) -> str:
-        """Return the new image's ID. From now on, new instances run what its description names."""
-        version = f"{LAST_RELEASE.name}-1~debian13" if released else VERSION
+    def build(self, command: str, *, released: bool = False) -> None:
+        """From now on, new instances run what its description names."""
+        version = f"{LAST_RELEASE.name}-1" if released else VERSION
         self.user.types(f"{command} --package {empty_deb(self.user.home / 'ready.deb', version=version)}")
         (image,) = re.findall(r"ami-\w+", main_tf(self.user).with_name("image.auto.tfvars").read_text())
 
@@ -162,7 +158,6 @@ class Cluster:
         self.agents.set_default({LAST_RELEASE.name: self.agents.released, __version__: CHECKOUT}[has["agent"]])
         self.etcd_of_images[image] = str(versions.of_line(has["etcd"].rpartition(".")[0]).etcd)
         self.user.lab.change(images=self.etcd_of_images)
-        return image
 
     def roll_out(self, applies: Step, asks_the_group: str) -> None:
         """Apply, and wait until the refresh has replaced every member."""

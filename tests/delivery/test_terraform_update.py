@@ -12,7 +12,7 @@ import pytest
 
 from agent import __version__
 from lab.client import Lab
-from tests.delivery import released_cluster, small_production
+from tests.delivery import small_production
 from tests.delivery.debs import empty_deb
 from tests.delivery.small_production import COMMITS, IN_ITS_FOLDER, SMALL, ApplyAChange, public_subnet, running_image
 from tests.delivery.user import MARKS, User
@@ -20,7 +20,6 @@ from tests.kit.checkout import ROOT
 from tests.kit.etcd.versions import pinned
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.production import ADDS_A_CLIENT
-from tests.kit.manual.changelog import upgrade_steps
 from tests.kit.manual.pages import Block, Blocks, blocks_to_run, runs
 from tests.kit.releases import CHECKOUT, LAST_RELEASE
 
@@ -62,8 +61,6 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
 
     agents.set_default(CHECKOUT)
     user.types(repoints.script)
-    replaces, moves = upgrade_steps()[5:7]
-    released_cluster.edit_the_production_example(user, replaces, moves)
     said = change.commit_and_apply()
     assert ", 0 destroyed" in said
     assert "Check block assertion failed" not in said
@@ -81,7 +78,6 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
     agents.set_default(agents.released)
     added = re.findall(r"# (\S+) will be created", said)
     user.types(IN_ITS_FOLDER + reverts.filled({"COMMIT": "HEAD"}).script + fetches.script)
-    released_cluster.move_back(user, moves)
     said = user.types(IN_ITS_FOLDER + applies.script)
     assert re.findall(r"# (\S+) will be destroyed", said) == added
     assert f", {len(added)} destroyed" in said, "nothing is replaced"
@@ -94,11 +90,12 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
 
 def create_by_the_released_page(user: User) -> None:
     """Create the cluster on Debian 12, which is not the default."""
-    package = empty_deb(user.home / "released.deb", version=f"{LAST_RELEASE.name}-1~debian12")
+    package = empty_deb(user.home / "released.deb", version=f"{LAST_RELEASE.name}-1")
+    ready = f"--package {package} --var debian_version=12"
     (builds,) = blocks_to_run("production.md#2-build-the-image")
-    builds = builds.filled({"subnet-0public": public_subnet(user.lab), "--into": f"--package {package} --into"})
+    builds = builds.filled({"subnet-0public": public_subnet(user.lab), "--into": f"{ready} --into"})
     user.types(builds.script)
-    released_cluster.copy_the_production_example(user, SMALL)
+    small_production.save_the_readmes_block(user, SMALL)
     user.types(f"{builds.commands[0]}\n{IN_ITS_FOLDER}terraform init\nterraform apply\n{COMMITS}")
 
 

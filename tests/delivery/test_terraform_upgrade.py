@@ -37,8 +37,6 @@ from tests.kit.terraform import (
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]
 
 VARIABLES = {"plain": {"tls": "off"}, "features": {"tls": "ca", "data_volumes": "kept", "one_group_per_zone": True}}
-AS_BEFORE = "-var=http_tls=false"
-"""The changelog's line for a cluster whose agents serve plain HTTP."""
 
 
 @dataclass(frozen=True)
@@ -75,7 +73,7 @@ def test_a_released_cluster_loses_nothing(released: Released, toolchain: Toolcha
         shutil.copy(released.terraform.folder / name, terraform.folder)
     terraform("init", "-input=false", "-no-color")  # OpenTofu renames the provider in Terraform's state
     before = released.lab.last_call()
-    plan = terraform.whole_plan(AS_BEFORE)
+    plan = terraform.whole_plan()
     if toolchain == OLDEST:
         assert calls_since(released.lab, before) <= released.calls_of_a_plan, "the deployer may lack the right"
 
@@ -104,18 +102,14 @@ def test_the_last_release_keeps_its_group_and_its_copy(tmp_path: Path) -> None:
         old("apply", "-input=false", "-no-color", "-auto-approve")
         new = with_a_copy(example_in(tmp_path / "new"), lab, given)
         shutil.copy(old.folder / "terraform.tfstate", new.folder)
-        with pytest.raises(TerraformFailed, match="http_tls = false"):
-            new.plan()
-        planned = {each["address"]: each["change"]["actions"] for each in new.plan(AS_BEFORE)}
+        planned = {each["address"]: each["change"]["actions"] for each in new.plan()}
         with pytest.raises(TerraformFailed, match="iam_role_path cannot be changed"):
-            new.plan(AS_BEFORE, "-var=iam_role_path=/platform/")
-        applied = new("apply", "-input=false", "-no-color", "-auto-approve", AS_BEFORE)
+            new.plan("-var=iam_role_path=/platform/")
+        applied = new("apply", "-input=false", "-no-color", "-auto-approve")
 
     assert ", 0 destroyed" in applied
     assert [address for address, actions in planned.items() if "delete" in actions] == []
-    assert planned["module.etcd.aws_launch_template.this"] == ["update"], "the user data has the module's new defaults"
     assert planned["module.etcd.aws_iam_role.this"] == planned["module.copy.aws_iam_role.this"] == ["no-op"]
-    assert planned['module.etcd.aws_autoscaling_group.this["prod"]'] == ["update"]
     assert planned["module.copy.aws_s3_bucket.this"] == planned["module.copy.aws_kms_key.this"] == ["no-op"]
 
 

@@ -1,7 +1,6 @@
 """The changelog's steps for a user of the last release, whatever the heading of this release is."""
 
 import re
-import textwrap
 from dataclasses import dataclass
 
 from tests.kit.checkout import ROOT
@@ -17,11 +16,6 @@ class Step:
     @property
     def commands(self) -> list[str]:
         return re.findall(r"`((?:etcd-asg-agent|deploy/\w+|terraform|aws|git|make|pipx) [^`]+)`", self.text)
-
-    @property
-    def terraform(self) -> list[str]:
-        """The text of each block for a Terraform file."""
-        return [textwrap.dedent(each) for each in re.findall(r"(?ms)^ *```hcl\n(.*?)^ *```", self.text)]
 
 
 def since_the_last_release() -> str:
