@@ -56,7 +56,6 @@ from agent.model.known import UnknownReason
 from agent.system import durable_files
 
 # The names in scratch/. The groups are the digest or the nonce, and the boot ID.
-# An agent of 0.8.0 names its download `seed-SHA256-BOOT.db` once the digest is right. Such a file must not count.
 SOURCE_SNAPSHOT = re.compile(r"seed-checked-([0-9a-f]{64})-([0-9a-f]+)\.db")
 DOWNLOADS = "seed-*"  # a glob for the source snapshots of any boot, their unfinished files, and a replay's base
 RESTORED = re.compile(r"restored-([0-9A-Za-z]+)-([0-9a-f]+)")

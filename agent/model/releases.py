@@ -7,7 +7,7 @@ joining and healing beside it, because a replacement that stayed out would cost 
 import re
 from collections.abc import Iterable
 
-_OLDEST = (0, 8, 0)
+_OLDEST = (0, 9, 0)
 OLDEST_RELEASE = ".".join(map(str, _OLDEST))
 
 _VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(?P<early>(\.dev|a|b|rc)\d+)?([.+][\w.]+)?", re.ASCII)

@@ -99,7 +99,7 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
 
 
 def _in_order(change: Change) -> tuple[datetime, str, str, bool, bool]:
-    """Return the sort key. An earlier release passes a change on without its newer fields. That copy comes second."""
+    """Return the sort key. An earlier release has stored copies without the newer fields. Such a copy comes second."""
     return change.at, change.subject, change.text, change.served_at is None, change.absence is None
 
 

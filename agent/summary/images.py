@@ -27,7 +27,7 @@ def running_image(image_id: str, image: Image | Unknown | None) -> RunningImage:
 
 
 def oldest_image(evidence: Evidence) -> OldestImage | None:
-    """Return the oldest image that the instances run, or None if no agent has said. An agent of 0.8.0 does not."""
+    """Return the oldest image that the instances run, or None if no agent has said."""
     running = {view.instance: view.image for view in evidence.views if view.image is not None}
     if not running:
         return None

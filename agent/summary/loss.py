@@ -219,7 +219,7 @@ def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | Non
     # No agent reaches a quorum, so the shippers of all views count here.
     shippers = [view.shipper for view in _on_own_clock(evidence) if view.shipper.generation == restorable.generation]
     saved_until = restorable.snapshot_until
-    archive_until = restorable.archive_until or restorable.archive_alone_until
+    archive_until = restorable.archive_until
     if archive_until is not None and not any(shipper.lacks_chunks for shipper in shippers):
         # The last chunk may be part of a backlog, and hold much older writes than its time suggests. A shipper that
         # knows that chunk says since when writes are still missing, and the archive counts only up to that time.

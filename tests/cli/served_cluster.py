@@ -113,7 +113,7 @@ class ServedCluster(Desk):
 
     def serve_as_older(self, name) -> None:
         """Answer as an agent of an unsupported release does, which finds the cluster healthy."""
-        self.serve(name, status_of(Scene(), name), view=lambda: {"version": "0.7.0"})
+        self.serve(name, status_of(Scene(), name), view=lambda: {"version": "0.8.0"})
 
     def serve_all(self, scene: Scene) -> None:
         for name in (A, B, C):

@@ -59,7 +59,7 @@ def test_each_cluster_has_its_line_whatever_happens_to_the_others(cluster, gatew
     head, *lines = (re.split(r"  +", each) for each in capsys.readouterr().out.splitlines())
     found = {each[0]: each[1:] for each in lines}
     assert head == ["cluster", "verdict", "voters", "etcd", "agent", "at risk", "detail"]
-    assert found.pop("good") == ["Healthy", "3 of 3", "3.5.30", "0.8.0", "4 min"]
+    assert found.pop("good") == ["Healthy", "3 of 3", "3.5.30", "0.9.0", "4 min"]
     assert found.pop("limping")[:2] == ["Degraded", "2 of 3"]
     assert all(each[:5] == ["Unknown", "?", "?", "?", "?"] for each in found.values())
     details = {
@@ -68,7 +68,7 @@ def test_each_cluster_has_its_line_whatever_happens_to_the_others(cluster, gatew
         "odd": "the agent has no summary",
         "silent": "no settings are published",
         "untagged": "add the tag etcd-asg-agent:bucket to untagged",
-        "old": r"^the agent on i-\w+ is older than 0.8.0; ",
+        "old": r"^the agent on i-\w+ is older than 0.9.0; ",
     }
     assert found.keys() == details.keys()
     assert all(re.search(text, found[name][5]) for name, text in details.items()), found

@@ -143,14 +143,10 @@ def test_status_shows_the_blockers_and_the_time_of_the_loss() -> None:
     assert "   no quorum since  2026-01-01 10:00:00 UTC" in found
 
 
-def test_status_shows_the_entries_of_a_replay_if_the_agent_counts_them() -> None:
+def test_status_shows_the_entries_of_a_replay() -> None:
     running = TaskRunning(RestoreTest(cluster.snapshot_name()), NOW, 20480, 1200, 1_728_000)
     status = descriptions.round_status(seen(cluster.a_healthy_three().seeing(work=running)), None)
     assert "              work  testing a restore, 20 KiB and 1,200 of 1,728,000 entries so far" in agent_lines(status)
-
-    work = status["observation"]["work"]
-    del work["entries_done"], work["entries_known"]  # as from 0.8.0
-    assert "              work  testing a restore, 20 KiB so far" in agent_lines(status)
 
 
 def test_status_shows_the_hint_the_work_and_what_is_unknown() -> None:

@@ -1,4 +1,4 @@
-"""An agent that is older than 0.8.0: `status` names it, some commands refuse, and the cluster goes on healing."""
+"""An agent that is older than 0.9.0: `status` names it, some commands refuse, and the cluster goes on healing."""
 
 import json
 
@@ -13,10 +13,10 @@ from tests.kit.releases import CHECKOUT, RELEASES
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
-TOO_OLD = next(release for release in RELEASES if release.name == "0.7.0")
+TOO_OLD = next(release for release in RELEASES if release.name == "0.8.0")
 HOOKS = {"launch_hook_s": 3600, "terminate_hook_s": 3600}
-ALL_OLDER = "are older than 0.8.0"
-UPGRADE = "is older than 0.8.0: upgrade it to 0.8.0 first"
+ALL_OLDER = "are older than 0.9.0"
+UPGRADE = "is older than 0.9.0: upgrade it to 0.9.0 first"
 
 
 def shown(done, code):
@@ -41,7 +41,7 @@ def test_it_is_named_and_can_be_upgraded_or_replaced(make_lab, release, tmp_path
     recovery.wait_snapshot(lab, 1)
     old = harness.the_leader(lab)
     first, second = (instance for instance in lab.instances() if instance.id != old.id)
-    named = f"the agent on {old.id} is older than 0.8.0"
+    named = f"the agent on {old.id} is older than 0.9.0"
 
     with own_machine(lab) as anyone, Writer(lab, timeout_s=10.0) as writer:
         machine = anyone.having(ETCD_ASG_AGENT_CLUSTER="lab")
@@ -59,7 +59,7 @@ def test_it_is_named_and_can_be_upgraded_or_replaced(make_lab, release, tmp_path
         assert ALL_OLDER in output.splitlines()[0]
         assert "The agent here is too old" in output
 
-        # Two are upgraded to 0.8.0, whose agents see no problem in the third.
+        # Two are upgraded to 0.9.0, whose agents see no problem in the third.
         for instance in (first, second):
             versions.switch(lab, instance, supported)
         wait_for_verdict(f"Degraded: {named}.")

@@ -90,8 +90,7 @@ def no_quorum_before_the_first_snapshot(scene):
 
 def long_replay(scene):
     work = TaskRunning(ReplayArchive(header(), ex.snapshot_name()), scene.now, 20480)
-    if hasattr(work, "entries_known"):
-        work = replace(work, entries_done=1200, entries_known=1_728_000, moving_seconds=5.0)
+    work = replace(work, entries_done=1200, entries_known=1_728_000, moving_seconds=5.0)
     scene.plays(ex.a_lost_three(A).seeing(work=work))
     scene.plays(ex.a_lost_three(B))
     scene.answers = dict.fromkeys((A, B, C), ex.SILENT)

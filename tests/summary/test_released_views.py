@@ -114,7 +114,9 @@ def test_no_value_or_required_field_differs(released):
     """A reader discards the whole document if it does not know one value of an enum, or misses one field."""
     current = run(CHECKOUT, "describe")
     earlier = run(released, "describe")
-    del earlier["AgentView"]["properties"]["always_fences"]  # the last release sends it, but does not read it
+    # The last release sends these two, but needs neither from this one.
+    del earlier["AgentView"]["properties"]["replays_on_start"]
+    del earlier["Restorable"]["properties"]["archive_alone_until"]
     for name, schema in earlier.items():
         assert current[name].get("enum") == schema.get("enum"), name
         assert current[name].get("required") == schema.get("required"), name

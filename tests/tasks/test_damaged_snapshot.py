@@ -76,13 +76,8 @@ def test_a_damaged_download_never_counts_as_a_source(rig: ArchiveRig, damaged: M
 
 
 def test_what_an_agent_of_0_8_0_has_checked_is_checked_again(rig: ArchiveRig, damaged: Manifest) -> None:
-    """Its manifest speaks of the database before a temporary etcd ran, and its download only has the right digest."""
+    """Its manifest speaks of the database before a temporary etcd ran."""
     stored = json.loads(damaged.to_json()) | {"checked_sha256": damaged.sha256}
-    rig.root.scratch.mkdir(exist_ok=True)
-    with (rig.root.scratch / f"seed-{damaged.sha256}-b1.db").open("wb") as file:
-        rig.store.fetch_into(damaged, file)
-
-    assert rig.root.read().seeds == frozenset()
     with pytest.raises(DamagedSnapshot):
         rig.run(FetchSource(Manifest.from_json(json.dumps(stored))))
 

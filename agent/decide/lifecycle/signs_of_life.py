@@ -18,8 +18,7 @@ from agent.model.policy import Policy
 def silent_for(s: Situation, hung: Sequence[InstanceId]) -> timedelta | Unknown:
     """Return for how long all hung instances have been listed as unhealthy, and have written nothing to the bucket.
 
-    If they are only cut off from here, their snapshots and chunks show it. So do their reports, but an agent of 0.8.0
-    files none while it has a quorum.
+    If they are only cut off from here, their snapshots, chunks and reports show it.
     """
     observed = s.observed
     archive = observed.log_archive

@@ -3,7 +3,7 @@
 A group goes on listing an instance as unhealthy after it has woken up from a hang. To an agent that is cut off from the
 quorum, such a voter still looks hung, and an idle cluster stores no backup that would show otherwise. That agent would
 reboot the voter, which ends the quorum, or let the group terminate it. It does neither while a fresh report sees a
-leader, and agents of 0.8.0 read such a report in the same way.
+leader.
 
 The report is renewed only while the voter serves. So it is stale soon after a real hang, and then blocks nothing.
 """

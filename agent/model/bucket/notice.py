@@ -54,7 +54,6 @@ class Notice:
         return self.entry, self.remedy
 
     def to_json(self) -> str:
-        # 0.8.0 says of each notice with a `fault` that a certificate is missing, and ignores one without.
         subject = {"fault": clipped(self.fault)} if self.lacks_certificate else {"entry": self.entry}
         return dump(
             instance=self.instance,
@@ -72,6 +71,6 @@ class Notice:
             # In `WITHDRAWN`, the fault is no text, so this raises too.
             fault, entry = ("", doc.name("entry")) if doc.has("entry") else (clipped(doc.text("fault")), "")
             obstacle = clipped(doc.text("obstacle"))
-            cannot_use_ca = doc.has("cannot_use_ca") and doc.flag("cannot_use_ca")  # 0.8.0 does not say
+            cannot_use_ca = doc.has("cannot_use_ca") and doc.flag("cannot_use_ca")  # 0.8.0 has stored none
             return Notice(doc.name("instance"), fault, obstacle, doc.name("remedy"), entry, cannot_use_ca)
         return None

@@ -49,7 +49,7 @@ class Revival:
     detail: str = field(default="", compare=False)  # EC2's error, if it has refused this call or the previous one
     previous: BootAnswer = field(default=BootAnswer.NONE, compare=False)  # to the call that this one repeats, if any
     is_lasting: bool = field(default=False, compare=False)  # unlike a lack of capacity, that refusal needs an operator
-    launched_at: datetime | None = field(default=None, compare=False)  # before the call; None: 0.8.0 has claimed it
+    launched_at: datetime | None = field(default=None, compare=False)  # before the call; None: 0.8.0 has stored it
     age_seconds: float = field(default=0.0, compare=False)  # since the last write, by S3's clock
     version: str | None = field(default="", compare=False)  # the ETag. "": not stored yet; None: the store has none
 

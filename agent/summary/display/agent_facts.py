@@ -131,8 +131,7 @@ def _running_task(observation: Mapping[str, Any]) -> list[str]:
     work = observation.get("work") or {}
     if work.get("state") != "working":
         return []
-    entries = work.get("entries_done", 0), work.get("entries_known", 0)  # an agent of 0.8.0 counts none
-    return [plain_names.progress(work["task"], work["bytes_done"], *entries)]
+    return [plain_names.progress(work["task"], work["bytes_done"], work["entries_done"], work["entries_known"])]
 
 
 def unknown_facts(

@@ -245,7 +245,6 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         outages=failing_services_in(observed, memory),
         retried=retried_in(observed, memory),
         tls=_tls(observed, memory),
-        replays_on_start=True,
         cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
         etcd_is_up=observed.now - (memory.etcd.running_since or observed.now) > policy.leaderless_grace,
         damage=memory.etcd.damage,

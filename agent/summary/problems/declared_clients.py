@@ -23,7 +23,7 @@ def of_declared_clients(summary: Summary, evidence: Evidence) -> Iterator[Proble
         fix = "fix that cause. Until then, clients may not be added, removed or renewed. The agent keeps trying"
         yield problem.advising(repair(fix, failing))
 
-    # No other agent stands in for one that has stopped, or is of 0.8.0. The records show that clients are declared.
+    # No other agent stands in for one that has stopped, or is too old. The records show that clients are declared.
     recorded = () if summary.client_certificates is None else summary.client_certificates.listed
     leader = summary.leader
     has_clients = any(certificate.machine == DECLARED for certificate in recorded)

@@ -81,7 +81,7 @@ DOWN_OR_OLDER = pytest.mark.parametrize(
     ("state", "said"),
     [
         (AgentState.DOWN, "the agent does not run (start it)"),
-        (AgentState.OLDER, "the agent is older than 0.8.0 (upgrade it to 0.8.0 first)"),
+        (AgentState.OLDER, "the agent is older than 0.9.0 (upgrade it to 0.9.0 first)"),
     ],
     ids=["down", "older"],
 )

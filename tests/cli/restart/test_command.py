@@ -18,7 +18,7 @@ def serve(served, older=None):
     scene = Scene()
     for name in (A, B, C):
         view = replace(scene.agents[name].view(), instance=served.ids[name])
-        view = replace(view, version="0.7.0") if name == older else view
+        view = replace(view, version="0.8.0") if name == older else view
         served.serve(name, status_of(scene, name), view=lambda view=view: view)
 
 
@@ -42,7 +42,7 @@ def test_it_says_before_it_asks_that_set_changes_no_member(served, capsys):
 def test_an_older_agent_is_named(served, capsys):
     serve(served, older=C)
     assert served.by_name("restart", "--yes") == 1
-    assert f"nothing was changed: the agent on {served.ids[C]} is older than 0.8.0" in capsys.readouterr().err
+    assert f"nothing was changed: the agent on {served.ids[C]} is older than 0.9.0" in capsys.readouterr().err
 
 
 def test_without_an_answer_it_names_an_instance_to_run_on(served, capsys):

@@ -71,22 +71,22 @@ def test_the_summary_of_an_older_agent_is_never_shown(served, typed) -> None:
         served.serve_as_older(name)
     code, out, err = typed("status", "--check")
     assert (code, err) == (1, "")
-    assert out.startswith("Unknown: the agents on i-a, i-b and i-c are older than 0.8.0")
+    assert out.startswith("Unknown: the agents on i-a, i-b and i-c are older than 0.9.0")
     assert "no answer" not in out
     assert json.loads(typed("status", "--json")[1])["summary"]["problems"][0]["entry"] == "older-agent"
     for words in (["members"], ["plan"], ["restart", "--yes"]):
         code, _, err = typed(*words)
         assert code == 1
-        assert "the agents on i-a, i-b, i-c are older than 0.8.0: upgrade them to 0.8.0 first" in err
+        assert "the agents on i-a, i-b, i-c are older than 0.9.0: upgrade them to 0.9.0 first" in err
 
 
 def test_an_agent_that_works_beside_an_older_one_does_not_hide_it(served, typed) -> None:
     status = status_of(Scene(), B)
-    status["summary"]["members"][0]["agent_version"] = "0.7.0"
+    status["summary"]["members"][0]["agent_version"] = "0.8.0"
     served.serve_as_older(A)
     served.serve(B, status)
     code, out, _ = typed("status", "--check")
-    assert (code, out.splitlines()[0]) == (3, "Degraded: the agent on i-a is older than 0.8.0.")
+    assert (code, out.splitlines()[0]) == (3, "Degraded: the agent on i-a is older than 0.9.0.")
     assert json.loads(typed("status", "--json")[1])["summary"]["health"] == "degraded"
 
 
@@ -345,7 +345,7 @@ def test_history_names_each_agent_that_it_could_not_read(served, typed) -> None:
     code, out, err = typed("history", "--json")
     older, silent = (each["detail"] for each in json.loads(out)["unread"])
     assert (code, '"kept"' in out, err.count("not shown")) == (0, True, 2)
-    assert older.startswith("what only i-b saw: the agent on i-b is older than 0.8.0")
+    assert older.startswith("what only i-b saw: the agent on i-b is older than 0.9.0")
     assert re.match(r"what only i-c saw: \S+ refuses connections", silent)
 
 

@@ -1,6 +1,5 @@
 """The source snapshot of a generation, and how it is chosen."""
 
-import json
 from dataclasses import replace
 
 from agent.decide.recovery.source import best_survivor, best_survivors
@@ -82,10 +81,6 @@ def test_of_equal_logs_that_of_a_member_that_differs_comes_last_whichever_agent_
 def test_the_longer_log_of_a_member_that_differs_still_wins() -> None:
     longer = replace(POSITION, last_index=POSITION.last_index + 1)
     assert order(data_report(B), data_report(C, differing=(MEMBERS[C],), position=longer)) == [C]
-
-
-def test_a_report_says_that_no_member_differs_because_the_last_release_ranks_otherwise_without_that() -> None:
-    assert json.loads(data_report(B).to_json())["differing"] == []
 
 
 def test_a_report_names_a_member_that_has_changed_but_none_that_was_only_outvoted() -> None:

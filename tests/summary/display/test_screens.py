@@ -54,8 +54,8 @@ If it is beyond repair, terminate it: the group then replaces it.
 More: etcd-asg-agent runbook EtcdMemberMissing
 
 instance  zone    EC2      role    behind  database          etcd          agent
-i-a       zone-a  running  leader  -       976 KiB of 2 GiB  3.5.30        0.8.0
-i-b       zone-b  running  voter   0       976 KiB of 2 GiB  3.5.30        0.8.0
+i-a       zone-a  running  leader  -       976 KiB of 2 GiB  3.5.30        0.9.0
+i-b       zone-b  running  voter   0       976 KiB of 2 GiB  3.5.30        0.9.0
 i-c       zone-c  stopped  voter   ?       ?                 silent 4 min  ?
 Last known members, confirmed 4 min ago. EC2 was read 4 min ago.
 
@@ -287,9 +287,9 @@ def test_a_view_arrives_as_it_was_sent(scene: Scene) -> None:
     [
         (404, {}, AgentState.OLDER),
         (503, {}, AgentState.STARTING),
-        (200, {"version": "0.7.0"}, AgentState.OLDER),
-        (200, {"version": "0.7.0", "facts": []}, AgentState.OLDER),
-        (200, {"version": "0.8.0"}, AgentState.RUNNING),
+        (200, {"version": "0.8.0"}, AgentState.OLDER),
+        (200, {"version": "0.8.0", "facts": []}, AgentState.OLDER),
+        (200, {"version": "0.9.0"}, AgentState.RUNNING),
         (200, {"version": "latest"}, AgentState.UNKNOWN),
         (200, {"version": 0.6}, AgentState.UNKNOWN),
         (200, {"stuck": True}, AgentState.STUCK),

@@ -339,5 +339,5 @@ def test_an_older_agent_that_starts_during_a_handover_is_named() -> None:
     scene = scene_with(entry(Phase.SHARED))
     scene.states[C] = AgentState.OLDER
     s = scene.summary()
-    assert s.verdict == f"Degraded: the agent on {C} is older than 0.8.0."
+    assert s.verdict == f"Degraded: the agent on {C} is older than 0.9.0."
     assert "waiting-handover" in [problem.label for problem in s.problems]
