@@ -7,7 +7,7 @@ import pytest
 
 from agent.model.arrivals import changes_in
 from agent.model.aws.spot import SpotAction, SpotNotice
-from agent.model.change import Change, Event, Turn
+from agent.model.change import ABSENCE, Absence, Change, Event, Turn
 from agent.model.decision import actions
 from agent.model.decision.actions import Action, Decision, Outcome, Result
 from agent.model.host.disk import EtcdStopped
@@ -132,3 +132,8 @@ def test_a_lost_quorum_is_recorded_with_its_last_answer_which_no_copy_erases(sce
     assert served_at is not None
     assert changes_in({"changes": [lost.clipped().to_document()]})[0].served_at == served_at
     assert merged([replace(lost, served_at=None), lost]) == (lost,)
+
+
+def test_a_stored_copy_without_the_absence_hides_none() -> None:
+    back = Change(NOW, f"{A} {ABSENCE}", "i-a is back", Event.BACK, absence=Absence(NOW, NOW, 5, 6, 3))
+    assert merged([replace(back, absence=None), back]) == (back,)

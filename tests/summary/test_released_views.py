@@ -16,7 +16,6 @@ from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.recorded_changes import Batch, BatchName
 from agent.model.change import ABSENCE, Absence, Change, Event, Turn
 from agent.model.etcd.refusals import Flaw, RefusedClient
-from agent.summary.changes import merged
 from agent.summary.problem_history import line
 from agent.summary.problem_kinds import Kind
 from agent.summary.upgrades import Upgrades
@@ -84,11 +83,12 @@ def test_the_last_release_shows_the_entries_of_a_replay_from_our_summary(release
 def test_the_last_release_reads_a_view_and_a_summary_with_refused_clients(released):
     served = run(CHECKOUT, "write")
     del served["version"]
-    without = run(released, "read", served)["no_quorum"]
 
     refused = plain((RefusedClient("10.0.1.5", Flaw.EXPIRED, NOW, NOW),))
     served["no_quorum"]["view"]["refusals"] = served["no_quorum"]["summary"]["refused"]["listed"] = refused
-    assert run(released, "read", served)["no_quorum"] == without
+    understood = run(released, "read", served)["no_quorum"]
+    assert "10.0.1.5" in str(understood["screen"])
+    assert understood["summary"]["refused"]["listed"] == refused
 
 
 def test_the_last_release_reads_the_view_and_the_history_of_an_agent_that_starts_instances(released):
@@ -156,7 +156,7 @@ def test_an_outage_and_an_upgrade_show_whichever_release_records_or_passes_them_
         assert outage.ended_by >= NOW + timedelta(minutes=5)
 
 
-def test_the_last_release_reads_a_boot_and_its_copy_hides_no_absence(released):
+def test_the_last_release_reads_and_passes_on_a_boot(released):
     scene = Scene()
     back = Change(NOW, f"{A} {ABSENCE}", "i-a is back", Event.BACK, absence=Absence(NOW, NOW, 5, 6, 3))
     scene.agents[A].history += (back,)
@@ -164,8 +164,7 @@ def test_the_last_release_reads_a_boot_and_its_copy_hides_no_absence(released):
 
     read = run(released, "read", written, HISTORY)
     assert (read["file"], read["upload"]) == ([back.text], [back.text])
-    passed_on = uploaded(run(released, "pass-on", written, HISTORY))
-    assert back in merged((*passed_on, *uploaded(written)))
+    assert back in uploaded(run(released, "pass-on", written, HISTORY))
 
 
 def test_the_last_release_passes_on_and_reads_an_upgrade_and_a_failed_read(released):
