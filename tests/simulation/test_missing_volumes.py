@@ -8,6 +8,8 @@ from agent.model.ids import InstanceId
 from tests.kit.examples.advice import brief
 from tests.simulation.scenes.scenarios import alert_of
 from tests.simulation.simulator.kept import VOLUME_WAIT, KeptSim
+from tests.simulation.simulator.walks.boot_faults import heals_without
+from tests.simulation.simulator.walks.walk import Walk
 
 EARLY, LATE = 150, VOLUME_WAIT + 90
 before_and_after_the_alert = pytest.mark.parametrize(
@@ -81,6 +83,24 @@ def test_a_full_group_needs_a_launch_in_the_zone_of_the_volume(waited: float) ->
     sim.run(20)
     assert [each.do for each in sim.agents[stays].summary().advice if not each.only_if] != [Do.LAUNCH]
     serves_again(sim)
+
+
+@pytest.mark.parametrize("instances", [1, 2])
+def test_a_walks_second_fault_ends_with_a_launch_if_the_group_has_chosen_another_zone(instances: int) -> None:
+    sim = KeptSim(0, instances, has_status=True)
+    sim.run_until(sim.whole, within=120)
+    sim.run(60)
+    walk = Walk(sim, ())
+    victims = walk.counted()
+    for each in victims:
+        sim.terminate(each.id)
+    sim.ties = ["z2"]  # it has no volume
+    walk.fill()
+
+    heals_without(walk, victims)
+
+    assert "advice: launch" in walk.met
+    assert sim.acknowledged() <= sim.kept()
 
 
 @pytest.mark.tier("night")

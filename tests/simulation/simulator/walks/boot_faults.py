@@ -1,20 +1,27 @@
 """The parts of a walk in which most instances are stopped or hang, and the agents start or reboot them.
 
 `BootFaults` does that among all other faults, so an operator may have to save the disks. `outlasts_a_second_fault`
-follows the walk's final checks, and has no operator.
+follows the walk's final checks. Its operator follows `status` only if a kept volume's zone is short of instances.
 """
 
 import random
+from collections import Counter
 from datetime import timedelta
 from functools import partial
 
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision.advice import Do
+from agent.model.decision.reasons import Reason
 from agent.summary.values import Health
+from tests.simulation.scenes.scenarios import alert_of
 from tests.simulation.simulator.boots import Fate
+from tests.simulation.simulator.fakes.fake_bucket import ledger
 from tests.simulation.simulator.fakes.fake_services import Faults
 from tests.simulation.simulator.health import BOOT_SECONDS, IMPAIRED_AFTER
+from tests.simulation.simulator.kept import KeptSim
 from tests.simulation.simulator.machines import Broken, Machine
+from tests.simulation.simulator.operators.follower import Follower
+from tests.simulation.simulator.operators.repairs import Repairs
 from tests.simulation.simulator.second_faults import RARELY, Pause, SecondFault
 from tests.simulation.simulator.sim import Sim
 from tests.simulation.simulator.walks.walk import WITHIN, Walk
@@ -84,7 +91,7 @@ def outlasts_a_second_fault(walk: Walk) -> None:
         _watch_advice(sim, None, SHORT_HOOK.total_seconds() + 30)
         pause.end(sim)
 
-    sim.run_until(lambda: sim.whole() and not any(each.exists for each in victims), 3 * WITHIN)
+    heals_without(walk, victims)
     if lost := sim.acknowledged() - sim.kept() - lost_earlier:
         raise Broken(f"{len(lost)} acknowledged writes are lost, although only a passing fault delayed the boots")
     fault.end(sim)
@@ -107,6 +114,34 @@ def _watch_advice(sim: Sim, fault: SecondFault | None, seconds: float) -> None:
             machines = (sim.machines[name] for name in step.instances if name in sim.machines)
             if not step.may_lose_writes and any(each.data is not None and not each.volume for each in machines):
                 raise Broken(f"`{step}` deletes a disk of the lost quorum, and does not say that writes may be lost")
+
+
+def heals_without(walk: Walk, victims: list[Machine]) -> None:
+    """Run until the cluster is whole, and the victims have ended. Only a launch into a zone may need an operator."""
+    sim = walk.sim
+
+    def has_healed() -> bool:
+        return sim.whole() and not any(each.exists for each in victims)
+
+    sim.run_until(lambda: has_healed() or _rightly_asks_for_a_launch(sim), 3 * WITHIN)
+    if not has_healed():
+        walk.met.add("after a second fault, the group has no instance in a volume's zone")
+        Follower(sim, Repairs(walk, beyond_repair=0), walk.met).follows(has_healed)
+        sim.run_until(has_healed, WITHIN)
+
+
+def _rightly_asks_for_a_launch(sim: Sim) -> bool:
+    """Return whether an agent alerts about a kept volume, and a zone truly has more of those than instances.
+
+    A group launches into any of its emptiest zones. If its size is no multiple of their number, or it was unbalanced,
+    that may not be the volume's. No agent can launch an instance, or move a volume to another zone.
+    """
+    if not isinstance(sim, KeptSim) or Reason.VOLUME_MISSING not in map(alert_of, sim.agents.values()):
+        return False
+    in_use = (each for each in ledger(sim, sim.objects) if each.is_in_use(max(sim.records)))
+    volumes = Counter(sim.machine_of[each.volume].zone for each in in_use if each.volume in sim.machine_of)
+    instances = Counter(each.zone for each in sim.machines.values() if each.exists and each.group is not None)
+    return bool(volumes - instances)
 
 
 def _has_a_leaving_member(sim: Sim) -> bool:
