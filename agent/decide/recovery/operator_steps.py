@@ -130,16 +130,21 @@ def _steps_for_unknown_log(proof: NotProven, with_data: Sequence[Report]) -> Adv
 def _steps_for_intact_members(with_data: Sequence[Report]) -> Advice:
     """Return the steps for members that could elect a leader: check the network, or else exclude the shortest log.
 
-    `way_out` gets here only if there is an `ELECTABLE` blocker, and every blocker's log has a known end. So there is at
-    least one log to choose from.
+    `way_out` gets here only if there is an `ELECTABLE` blocker, and every blocker's log has a known end. Such a blocker
+    is not parked, unless the proof is from before its report.
     """
+    # A parked member's etcd may not run, and to exclude it would take no vote away.
+    with_data = [report for report in with_data if not report.parked]
+    ends = _log_ends(with_data)
+    if not ends:
+        return ()
+
     names = sorted({report.instance for report in with_data})
     network = f"check that etcd runs on {all_of(names)}, and that they reach each other's peer port"
 
-    ends = _log_ends(with_data)
     measured = (report for report in with_data if report.instance in ends)
     shortest = min(measured, key=lambda report: (ends[report.instance], report.instance))
-    effect = "its log is the shortest, and the agents recover once too few voters are left"
+    effect = "its log is the shortest of those, and the agents recover once too few voters are left"
     return repair(network, *names), exclusion(_with_volumes([shortest]), effect, only_if="that brings no leader")
 
 

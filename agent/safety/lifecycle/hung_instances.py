@@ -242,10 +242,12 @@ def _is_leaderless(report: Report) -> bool:
 def _has_its_quorum(report: Report, with_data: list[Report]) -> bool:
     """Return whether the reporting instances could elect a leader by this report's member list.
 
-    They could if a majority of its voters has data. Parked data does not count: it starts only beside a quorum.
+    They could if a majority of its voters has data. Parked data starts only beside a quorum, so it is neither a vote
+    nor a candidate.
     """
     voters = {member.id for member in report.members if not member.is_learner}
-    return 2 * len(voters & {other.member_id for other in with_data if not other.parked}) > len(voters)
+    votes = voters & {other.member_id for other in with_data if not other.parked}
+    return not report.parked and 2 * len(votes) > len(voters)
 
 
 def _has_a_usable_log(report: Report) -> bool:

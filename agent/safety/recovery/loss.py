@@ -70,7 +70,8 @@ def check_loss(observed: Observation, memory: Memory) -> tuple[str, ...]:
     # An open slot means that an initial member may still make its first start, and so could restore the quorum.
     may_start = [report.instance for report in reports.values() if report.seat is generation.InitialSlot.OPEN]
     reported_volumes = (report.volume for report in reports.values())
-    has_an_electable_list = any(_has_a_quorum(members, observed) for members in _member_lists(observed))
+    candidates = [report for report in reports_with_data(observed) if not report.parked]  # parked data does not run
+    has_an_electable_list = any(_has_a_quorum(members, observed) for members in _member_lists(candidates))
     is_at_home = _is_at_home(listed_without_data, {*excluded, *reports}, fleet, observed)
     return failing(
         the_cluster_is_in_this_account_and_region=is_at_home,
@@ -95,9 +96,9 @@ def _may_have_run_etcd(fleet: Fleet) -> set[InstanceId]:
     return {instance.id for instance in fleet.instances if not instance.in_warm_pool or instance.group in reusing}
 
 
-def _member_lists(observed: Observation) -> list[tuple[MemberEntry, ...]]:
+def _member_lists(survivors: list[generation.Report]) -> list[tuple[MemberEntry, ...]]:
     """Return the list that each surviving member has applied, and the one that it would use after a restart."""
-    return [members for report in reports_with_data(observed) for members in (report.members, report.restart_members)]
+    return [members for report in survivors for members in (report.members, report.restart_members)]
 
 
 def _members_without_reported_data(excluded: set[InstanceId], observed: Observation, memory: Memory) -> set[str]:
@@ -105,7 +106,7 @@ def _members_without_reported_data(excluded: set[InstanceId], observed: Observat
 
     Members that are excluded by their ID, unmanaged ones that are known to be absent, and unnamed ones are left out.
     """
-    entries = [member for members in _member_lists(observed) for member in members]
+    entries = [member for members in _member_lists(reports_with_data(observed)) for member in members]
     accounted = {report.member_id for report in reports_with_data(observed)}
     accounted |= absent_unmanaged_members(entries, excluded, observed, memory)
     accounted |= {member.id for member in entries if str(member.id) in excluded}

@@ -211,7 +211,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
     report = memory.attempts.filed_report
     has_quorum = isinstance(observed.membership, Membership)
     # With a quorum, the last report is of an outage that has ended, and says nothing about the present data.
-    is_damaged = not has_quorum and report is not None and report.data is ReportedData.DAMAGED
+    cannot_start = not has_quorum and report is not None and (report.data is ReportedData.DAMAGED or report.parked)
 
     situation = None if has_quorum else build_situation(observed, memory, policy)
     kept = {} if situation is None else kept_hooks(situation)
@@ -245,7 +245,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         outages=failing_services_in(observed, memory),
         retried=retried_in(observed, memory),
         tls=_tls(observed, memory),
-        cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
+        cannot_run=cannot_start or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
         etcd_is_up=observed.now - (memory.etcd.running_since or observed.now) > policy.leaderless_grace,
         damage=memory.etcd.damage,
         etcd_answers=isinstance(observed.local, MemberStatus) and has_stayed_up(observed, memory),

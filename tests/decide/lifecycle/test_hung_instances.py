@@ -387,6 +387,12 @@ class TestEmptyInstancesInTheWay:
     def test_the_hook_is_completed_without_a_grace(self, grace: timedelta | None) -> None:
         assert self.parked.with_policy(hung_grace=grace).action == LetGroupReplace((), grace, INTERVAL)
 
+    def test_the_list_of_a_parked_member_elects_no_leader(self) -> None:
+        of_a, of_d, of_e = self.parked.observed.reports
+        outdated = replace(of_d, report=replace(of_d.report, members=(cluster.entry(A),)))
+        example = self.parked.seeing(reports=(of_a, outdated, of_e))
+        assert not example.checks_against(LetGroupReplace((), None, INTERVAL))
+
     def test_a_roll_call_does_not_shorten_the_wait(self) -> None:
         observed = self.parked.observed
         said = {"sight": LeaderView.LEADERLESS, "roll_call": roll_call(observed.fleet, observed.reports)}

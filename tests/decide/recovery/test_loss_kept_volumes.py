@@ -7,6 +7,7 @@ import pytest
 
 from agent.decide.recovery.loss import Lost, judge_loss
 from agent.decide.recovery.loss.conditions import missing_volumes
+from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import Exclusion
 from agent.model.decision.actions import AlertOperator, StopEtcd, StopReason, Wait
 from agent.model.decision.reasons import Blocker, Reason
@@ -43,8 +44,24 @@ class TestLostQuorum:
         example = with_two_parked(
             cluster.data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), parked_report(C, E, parked=False)
         )
-        assert loss_blockers(example) == {A, D, E}
+        assert loss_blockers(example) == {A, E}
         assert example.checks_against(StopEtcd(StopReason.RESCUE))
+
+    @pytest.mark.parametrize("is_parked", [True, False])
+    def test_a_parked_member_is_no_candidate(self, is_parked: bool) -> None:
+        """B has missed that the cluster has grown. A and C are a quorum of its list, but not of their own."""
+        added = [MemberEntry(MemberId(number), "i-ended", ()) for number in (0xF1, 0xF2, 0xF3)]
+        grown = (*map(cluster.entry, (A, B, C)), *added)
+        example = with_two_parked(
+            cluster.data_report(A, volume=VOLUMES[A], members=grown),
+            parked_report(B, D, parked=is_parked),
+            parked_report(C, E, parked=False, members=grown),
+        )
+        ended = replace(cluster.instance(A, InstanceState.TERMINATED), id="i-ended")
+        example = example.seeing(fleet=cluster.fleet(*example.observed.fleet.instances, ended))
+
+        assert loss_blockers(example) == (set() if is_parked else {D})
+        assert bool(example.checks_against(StopEtcd(StopReason.RESCUE))) is not is_parked
 
     @pytest.mark.parametrize("files", [files_of(B), TIMEOUT], ids=["alone", "unread"])
     def test_data_that_may_yet_start_alone_is_not_reported_as_parked(self, files: object) -> None:

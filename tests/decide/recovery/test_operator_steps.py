@@ -42,6 +42,14 @@ def test_voters_that_elect_no_leader_are_checked_before_the_shortest_log_is_excl
     assert steps(longest, shorter) == [("repair", "i-a i-b", False), ("run", "recover --exclude i-b", True)]
 
 
+def test_a_parked_member_is_neither_checked_nor_excluded_for_a_missing_leader() -> None:
+    """Its etcd may not run, and it has no vote that an exclusion could take away."""
+    longest = ex.data_report(A, B, C)
+    parked = ex.data_report(C, A, B, parked=True, running=False, position=replace(longest.position, last_index=1))
+    found = steps(longest, ex.data_report(B, A, C), parked)
+    assert found == [("repair", "i-a i-b", False), ("run", "recover --exclude i-a", True)]
+
+
 @pytest.mark.parametrize("position", [None, replace(ex.data_report(B).position, pending_changes=True)])
 @pytest.mark.parametrize("other", [ex.data_report(A, B, C), ex.empty_report(A)])
 def test_a_log_that_is_not_known_is_repaired_and_not_taken_for_the_shortest(position: object, other: Report) -> None:
@@ -92,6 +100,9 @@ def test_a_proof_from_an_earlier_round_excludes_no_instance_whose_report_is_not_
     observed, memory, policy = ex.a_lost_three(A).seeing(fleet=listing, reports=reports).values
     proof = judge_loss(observed, memory, policy)
     assert [way_out(proof, replace(observed, reports=each), policy) for each in (ex.TIMEOUT, reports[:1])] == [(), ()]
+
+    parked = ex.fresh(*(replace(each.report, parked=True) for each in reports))
+    assert way_out(proof, replace(observed, reports=parked), policy) == ()
 
 
 def torn(name: str, *others: str, **changes: object) -> Report:

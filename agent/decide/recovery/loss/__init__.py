@@ -17,7 +17,7 @@ argues about disks instead. `judge_loss` checks six conditions:
     - an operator has excluded it;
     - a later member list shows that it had left (`former_members`, which has that part of the argument).
 4.  For *each* surviving member, the voters of *its own* applied member list that still have data are not a quorum.
-    Parked data does not count: it starts only after a quorum has answered, so it cannot help to form one.
+    Parked data is neither a vote nor a candidate: it starts only after a quorum has answered.
 5.  Every kept volume that the ledger has in use is named by a fresh report, or an operator has excluded it by its ID.
     The data on it may be the only copy of an acknowledged write.
 6.  No handover is open, or an operator has excluded `unmanaged`. Members without an agent file no reports, and may have

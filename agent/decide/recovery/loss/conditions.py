@@ -143,6 +143,10 @@ def _why_electable(report: Report, possible_voters: set[MemberId | None]) -> str
     if report.position.pending_changes:
         return "has membership changes that are committed and not applied yet"
 
+    # A parked member does not run, so it is no candidate. Its list may be long outdated, and no leader can update it.
+    if report.parked:
+        return None
+
     quorums = (_describe_quorum(members, possible_voters) for members in member_lists_of(report))
     return next(filter(None, quorums), None)
 
