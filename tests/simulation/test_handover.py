@@ -32,11 +32,12 @@ from tests.simulation.scenes.handovers import (
 )
 from tests.simulation.simulator.fakes.fake_services import LATEST
 from tests.simulation.simulator.machines import Machine
-from tests.simulation.simulator.operators.commands import type_command
+from tests.simulation.simulator.operators.commands import PROGRAM, run_command, type_command
 from tests.simulation.simulator.operators.operators import GOALS, Operator
 from tests.simulation.simulator.operators.shell import Shell
 from tests.simulation.simulator.unmanaged import MixedSim, Naming
 from tests.simulation.simulator.walks.features import Feature
+from tests.simulation.simulator.walks.final_state import follows_status
 from tests.simulation.simulator.walks.seeds import play, trial_of
 
 Mixed = Callable[..., MixedSim]
@@ -346,6 +347,34 @@ def test_a_cluster_that_was_taken_over_recovers_by_itself(mixed: Mixed, command:
     scenarios.lose(sim, *sim.live()[:lost])
     scenarios.replace_the_lost(sim)
     scenarios.recovers(sim)
+
+
+@pytest.mark.tier("push")
+@pytest.mark.parametrize("lost", [2, 3])
+def test_the_instances_of_removed_members_need_no_agent(mixed: Mixed, lost: int) -> None:
+    """They still run, EC2 knows them, and the newest snapshot lists their members."""
+    sim, operator = before(mixed, "adopt --finish", naming=Naming.INSTANCES, has_status=True)
+    operator.finishes("adopt --finish")
+    scenarios.lose(sim, *sim.live()[:lost])
+    scenarios.replace_the_lost(sim)
+
+    follows_status(sim)
+
+    assert max(sim.records) == 2
+    assert not [line for line in sim.story if "status on" in line and Naming.INSTANCES in line]
+
+
+def test_the_instances_of_excluded_members_need_not_be_terminated(mixed: Mixed) -> None:
+    sim, _ = before(mixed, "adopt --finish", naming=Naming.INSTANCES)
+    for each in sim.unmanaged:
+        sim.kill_etcd(each.id)
+    sim.run(PROOF)
+
+    ended = run_command(sim, [PROGRAM, "recover", "--exclude", "unmanaged", "--replace-living-cluster"])
+
+    assert ended.code == 0
+    scenarios.recovers(sim)
+    assert "still wait" not in ended.text
 
 
 def test_a_member_that_was_taken_for_another_tools_does_not_block_the_exclusion(mixed: Mixed) -> None:

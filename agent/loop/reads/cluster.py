@@ -10,7 +10,7 @@ from agent.loop.facts import Reads
 from agent.loop.reads.local import runs_a_voter
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.handover import may_have_unmanaged_members
+from agent.model.bucket.handover import is_or_was_unmanaged, may_have_unmanaged_members
 from agent.model.bucket.member_instance import instance_of
 from agent.model.copying import replace
 from agent.model.etcd.cluster import Membership
@@ -132,6 +132,11 @@ def _fleet(clients: Clients, observed: Observation, memory: Memory, groups_too: 
     # The members' instances.
     membership = observed.membership if isinstance(observed.membership, Membership) else memory.cluster.membership
     members = membership.members if membership else ()
+    # In an outage, the proof of loss waits for a report from each instance that EC2 describes. None would come from
+    # that of an unmanaged member.
+    if isinstance(observed.membership, Unknown):
+        record, handover = memory.bucket.head, memory.bucket.handover
+        members = tuple(member for member in members if not is_or_was_unmanaged(member, record, handover))
     instances = {instance_of(member, memory.bucket.head, memory.bucket.formed) for member in members}
 
     # During an outage, those that the bucket's documents or earlier listings have named.

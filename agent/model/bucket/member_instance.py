@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from agent.model.bucket.generation import FiledReport, Formed, GenerationRecord
+from agent.model.bucket.handover import Handover, is_or_was_unmanaged
 from agent.model.bucket.snapshot import Manifest
 from agent.model.etcd.cluster import Member
 from agent.model.etcd.members import MemberEntry
@@ -29,10 +30,33 @@ def named_instances(
     *manifests: Manifest | Unknown | None,
 ) -> frozenset[InstanceId]:
     """Return every instance that these documents name. A proof of loss asks EC2 for each by its ID."""
-    members = [member for filed in reports for member in (*filed.report.members, *filed.report.restart_members)]
-    members += [member for manifest in manifests if isinstance(manifest, Manifest) for member in manifest.members]
-    names = {InstanceId(member.name) for member in members}
+    names = {InstanceId(member.name) for member in _listed_members(reports, manifests)}
     names.update(filed.report.instance for filed in reports)
     names.update(() if record is None else record.founders)
     names.update(() if formed is None else formed.voters.values())
     return frozenset(filter(None, names))
+
+
+def unmanaged_instances(
+    record: GenerationRecord | None,
+    handover: Handover | None,
+    reports: Sequence[FiledReport],
+    *manifests: Manifest | Unknown | None,
+) -> frozenset[InstanceId]:
+    """Return those of the `named_instances` that have only had members without an agent.
+
+    Such an instance never reports, and may run on after its member has left. So a proof of loss must not take it for
+    one of the fleet's, which it would wait for. The handover and the exclusion `unmanaged` account for its member.
+    """
+    members = _listed_members(reports, manifests)
+    unmanaged = {InstanceId(member.name) for member in members if is_or_was_unmanaged(member, record, handover)}
+    # The instance may have got an agent since, and joined as a new member.
+    with_an_agent = {member.name for member in members if not is_or_was_unmanaged(member, record, handover)}
+    return frozenset(unmanaged - with_an_agent - {filed.report.instance for filed in reports})
+
+
+def _listed_members(
+    reports: Sequence[FiledReport], manifests: Sequence[Manifest | Unknown | None]
+) -> list[MemberEntry]:
+    members = [member for filed in reports for member in (*filed.report.members, *filed.report.restart_members)]
+    return members + [member for manifest in manifests if isinstance(manifest, Manifest) for member in manifest.members]

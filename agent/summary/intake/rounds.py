@@ -30,7 +30,7 @@ from agent.model.aws.fleet import FleetDescription, Instance
 from agent.model.aws.partial_listing import described
 from agent.model.bucket.catalogue import is_continued, newest_snapshot, replay_base, unrecorded
 from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord, ReportedData, fresh_reports
-from agent.model.bucket.handover import UNMANAGED, Handover, applying_to
+from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, is_or_was_unmanaged
 from agent.model.bucket.kept_volumes import Ledger
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.bucket.member_instance import instance_of
@@ -190,7 +190,9 @@ def _with_handover(known: KnownMember, memory: Memory) -> KnownMember:
     """Return the member as unmanaged if the handover names it, and otherwise unchanged."""
     handover = applying_to(memory.bucket.head, memory.bucket.handover)
     if handover is None or (named := handover.find(known.listed)) is None:
-        return known
+        # An old list may have an unmanaged member that has been removed, or whose generation has been replaced.
+        was_unmanaged = is_or_was_unmanaged(known.listed, memory.bucket.head, memory.bucket.handover)
+        return replace(known, is_unmanaged=known.is_unmanaged or was_unmanaged)
 
     # Prefer the handover's URL, because several unmanaged members may advertise the URL of one load balancer.
     client_url = named.client_url or known.client_url

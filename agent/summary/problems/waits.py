@@ -162,7 +162,7 @@ def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, 
 def _suspects(wait: Step, summary: Summary) -> list[str]:
     """Return the instances on which to look for the cause of an overdue wait. There is always at least one."""
     # Without a quorum, any instance may be the cause. With one, only an instance that has no working voter.
-    rows = (row for row in summary.members if not row.is_gone)
+    rows = (row for row in summary.members if not row.is_gone and not row.unmanaged)  # `doctor` needs the agent
     not_working = [row.instance for row in rows if summary.no_quorum_since or not (row.votes and row.works)]
     # The wait may name an instance that has no row, such as the one that a kept volume has moved to.
     without_row = [name for name in wait.instances if all(row.instance != name for row in summary.members)]

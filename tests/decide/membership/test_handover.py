@@ -9,6 +9,7 @@ from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.report import Liveness, liveness_of
 from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.source import EMPTY
+from agent.decide.recovery.loss import Lost
 from agent.decide.shared.voters import is_standby
 from agent.decide.upkeep.backup_turns import snapshot_turn
 from agent.loop.facts import Reads, facts_to_read
@@ -61,8 +62,10 @@ from tests.kit.examples.cluster import (
     before_the_first_generation,
     data_report,
     empty_report,
+    fleet,
     for_each,
     fresh,
+    instance,
     learner,
     membership,
     never_formed,
@@ -371,6 +374,15 @@ class TestRecovering:
         plan = plan_recovery(report, None, (EXCLUDED,), None)
         assert isinstance(plan, RecoveryPlan)
         assert (plan.exclusions, UNMANAGED in plan.risk) == ((EXCLUDED,), True)
+
+    @pytest.mark.parametrize("is_outsider", [True, False])
+    def test_recover_expects_no_report_from_a_removed_members_instance(self, is_outsider: bool) -> None:
+        old = static(1, name="i-old")
+        example = during(handover(Phase.TAKEN_OVER, removed=(old.id,)), listing(a_lost_three(), old))
+        report = recovery_report_of(example)
+        listed = fleet(*report.fleet.instances, replace(instance(A), id=old.name, outsider=is_outsider))
+        report = replace(report, fleet=listed, observed=replace(report.observed, fleet=listed))
+        assert isinstance(report.verdict, Lost) is is_outsider
 
     def test_recover_starts_no_generation_beside_them(self) -> None:
         report = recovery_report_of(during(handover(Phase.HANDED_OVER, *OLD), a_lost_three()))

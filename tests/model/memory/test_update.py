@@ -9,6 +9,7 @@ import pytest
 from agent.model.aws.fleet import InstanceState, Transition
 from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.bucket.generation import FIRST_GENERATION, Report, ReportedData
+from agent.model.bucket.handover import Handover, Phase
 from agent.model.bucket.snapshot import Rescued, RestoreTestRecord, RestoreTestResult
 from agent.model.decision import actions
 from agent.model.decision.actions import Action, Decision, Outcome, Quarantine, Result, StampIdentity
@@ -64,6 +65,7 @@ from tests.kit.examples.cluster import (
     unstarted,
     voter,
 )
+from tests.kit.examples.handover import handover
 from tests.kit.examples.memories import EMPTY, memory_with, proven_loss
 
 POLICY = Policy(cluster="prod")
@@ -426,6 +428,38 @@ class TestRecovery:
         assert set(first.recovery.named_since) == {A, B, C, D, "i-formed", "i-in-a-list"}
         assert set(again.recovery.named_since) == {*first.recovery.named_since, "i-in-a-manifest"}
         assert after(EMPTY, LOST, head=THROTTLED, reports=THROTTLED, manifest=NOT_ASKED).recovery.named_since == {}
+
+    @pytest.mark.parametrize(
+        "entry", [handover(Phase.SHARED, voter(E)), handover(Phase.TAKEN_OVER, removed=(MEMBERS[E],))]
+    )
+    def test_the_instance_of_a_member_without_an_agent_is_not_named(self, entry: Handover) -> None:
+        listed = MemberEntry(MEMBERS[E], "i-old", ())
+        example = LOST.seeing(served_manifest=manifest(members=(listed,)))
+        before_the_read = after(self.restarted, example, handover=NOT_ASKED)
+        assert "i-old" in before_the_read.recovery.named_since
+
+        def is_named(**seen: Any) -> bool:
+            return "i-old" in after(before_the_read, example, handover=entry, **seen).recovery.named_since
+
+        assert not is_named()
+        assert is_named(reports=THROTTLED)  # a report may name it for another member
+        assert is_named(reports=fresh(replace(empty_report(D), instance="i-old")))
+
+    @pytest.mark.parametrize(("member", "is_named"), [(MEMBERS[E], False), (MEMBERS[D], True)])
+    def test_in_a_later_generation_only_the_id_shows_an_unmanaged_member(self, member: Any, is_named: bool) -> None:
+        entry = handover(Phase.SHARED, replace(voter(E), name="i-old"))
+        listed = manifest(members=(MemberEntry(member, "i-old", ()),))
+        memory = after(self.restarted, LOST, head=next_record(), handover=entry, served_manifest=listed)
+        assert ("i-old" in memory.recovery.named_since) is is_named
+
+    def test_an_instance_that_has_joined_with_an_agent_after_its_removal_is_named(self) -> None:
+        removed, joined = MemberEntry(MEMBERS[E], "i-old", ()), MemberEntry(MEMBERS[D], "i-old", ())
+        example = LOST.seeing(
+            handover=handover(Phase.TAKEN_OVER, removed=(removed.id,)),
+            served_manifest=manifest(members=(removed,)),
+            reports=fresh(data_report(A, members=(joined,))),
+        )
+        assert "i-old" in after(self.restarted, example).recovery.named_since
 
     def test_an_instance_keeps_the_time_when_it_was_first_named(self) -> None:
         named_since = after(example=LOST, now=LATER).recovery.named_since

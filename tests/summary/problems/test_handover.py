@@ -15,21 +15,25 @@ from agent.model.bucket.handover import Direction, Handover, Phase
 from agent.model.decision.actions import AlertOperator, Decision, Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import Member
-from agent.model.etcd.members import UnmanagedMember
+from agent.model.etcd.members import MemberEntry, UnmanagedMember
 from agent.model.hold import Hold, from_tag
 from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
+from agent.model.memory import remember
 from agent.model.policy import Policy
+from agent.model.round import Round
 from agent.summary.display.agent_facts import agent_facts
 from agent.summary.evidence import Evidence
 from agent.summary.intake.rounds import Roster
-from agent.summary.problems import quorum
+from agent.summary.problems import quorum, waits
+from agent.summary.steps import wait
 from agent.summary.values import AgentState, Health, Summary
 from agent.summary.views import AgentAnswer, Recovery
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
 from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C
-from tests.summary.scene import IDLE, Scene
+from tests.kit.examples.kept_volumes import VOLUMES, parked_report, with_two_parked
+from tests.summary.scene import DONE, IDLE, Scene
 
 RECORD = replace(ex.record(A), founders={}, cause=Cause(ADOPTED, {}))
 BALANCER = ClientUrl("http://etcd.example:2379")
@@ -208,6 +212,34 @@ def test_without_a_quorum_no_termination_helps() -> None:
         "Bring back etcd on i-0old, old-1 and old-2, or the network to it: no agent restarts or replaces it."
     )
     assert s.todo.endswith("`etcd-asg-agent recover --exclude unmanaged`. Writes may be lost.")
+
+
+def test_a_removed_member_in_an_old_list_is_not_taken_for_one_with_an_agent() -> None:
+    last = replace(entry(Phase.TAKEN_OVER, members=()), removed=(OLD[2].id,))
+    listed = MemberEntry(OLD[2].id, OLD[2].name, OLD[2].peer_urls)
+    example = ex.all_terminated().seeing(handover=last, manifest=ex.manifest(members=(ex.entry(A), listed)))
+    observed, memory = example.observed, remember(example.memory, example.observed, example.policy)
+    played = Round(observed, IDLE, (), IDLE, DONE, memory, timedelta(0), timedelta(0))
+    assert Roster().after(played, example.policy).instances == {A}
+
+
+def test_a_parked_member_is_not_taken_for_one_that_is_starting() -> None:
+    """The way out about an etcd that is starting is withheld, and a parked member's never starts."""
+    unsettled = parked_report(B, ex.D, position=replace(ex.POSITION, pending_changes=True))
+    reports = ex.data_report(A, B, C, volume=VOLUMES[A]), unsettled, parked_report(C, ex.E)
+    example = with_two_parked(*reports).remembering(reported=unsettled, reported_at=NOW)
+    scene = Scene(first_rounds=False)
+    scene.answers, scene.listing = {}, example.observed.fleet
+    scene.plays(example)
+    view = scene.agents[ex.D].view()
+    evidence = Evidence(view.at, Policy("prod"), ex.D, Roster(), view.facts, {}, {ex.D: AgentAnswer("running", view)})
+    assert [step.do for step in quorum._way_out(evidence)] == ["repair", "run"]
+
+
+def test_an_overdue_wait_runs_no_doctor_on_an_unmanaged_member() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged.clear()
+    assert waits._suspects(wait("the agents", "recover", Policy("prod")), scene.summary()) == [A, B, C]
 
 
 def test_no_exclusion_is_advised_while_a_hung_member_names_a_leader() -> None:
