@@ -100,7 +100,7 @@ def test_an_excluded_instance_that_blocks_the_next_recovery_is_named_again() -> 
     sim.run(60)
     sim.reboot(sim.live()[0], wipe=True)
     sim.run(60)
-    assert advice(sim).startswith(f"Terminate {' and '.join(dark)}, or run `recover --exclude` again")
+    assert advice(sim).startswith(f"Run `recover --exclude` again for {' and '.join(dark)}")
 
 
 def test_a_follower_that_is_told_of_a_record_finds_it_beyond_skipped_numbers() -> None:

@@ -14,7 +14,7 @@ from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.observation import OPERATOR, Observation
 from agent.summary.display.deciding_agent import deciding
-from agent.summary.values import AgentState
+from agent.summary.values import AgentState, Health
 from agent.summary.without_agents import AwsState, summary_from_aws
 from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
@@ -145,6 +145,33 @@ def test_the_kept_instances_are_not_given_up_while_the_recovery_would_wait_for_a
     found = summary(example)
     assert "a recovery would also wait for i-a" in found.problems[0].detail
     assert all(A in step.instances for step in found.advice if step.do is Do.TERMINATE)
+
+
+def every_step(found):
+    return [*found.advice, *(step for problem in found.problems for step in problem.advice)]
+
+
+@pytest.mark.parametrize(("answer", "loses"), [(BootAnswer.DENIED, True), (BootAnswer.WITHDRAWN, False)])
+def test_the_end_of_a_hold_says_which_disks_it_deletes(answer, loses) -> None:
+    held = tried(two_stopped(), answer=answer).seeing(hold=Hold("alice", "a look", NOW))
+    releases = [step for step in every_step(summary(with_hooks_kept(held))) if step.command[1:] == ("hold", "off")]
+    assert releases
+    assert {step.may_lose_writes for step in releases} == {loses}
+    assert {"the group then terminates i-b and i-c" in step.what for step in releases} == {loses}
+
+
+def test_the_tag_of_the_survivor_comes_before_any_termination() -> None:
+    found = summary(with_hooks_kept(listing(two_stopped(), A, hold=Hold("a tag", "a look"))))
+    assert Do.TERMINATE not in [step.do for step in every_step(found)]
+    assert "remove the tag etcd-asg-agent:hold from i-a" in found.todo
+
+
+def test_the_kept_instances_are_not_given_up_while_a_quorum_may_serve() -> None:
+    scene = scene_of(with_heartbeats(two_stopped()))
+    scene.answers |= dict.fromkeys((B, C), Unknown(UnknownReason.OURS, "no certificate"))
+    found = scene.summary(D, watched=False)
+    assert found.health is Health.UNKNOWN
+    assert Do.TERMINATE not in [step.do for step in every_step(found)]
 
 
 def test_heartbeats_that_fail_leave_the_deadline_to_the_operator() -> None:

@@ -17,16 +17,18 @@ from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.loss.verdict import BlockKind
 from agent.decide.recovery.next_generation import await_restore_tool, first_unmet
 from agent.decide.recovery.outage import with_last_known_facts
-from agent.decide.recovery.source_choice import Fragment, Restore, choose
-from agent.decide.recovery.stuck_tasks import alert_if_stuck
+from agent.decide.recovery.source_choice import Fragment, Rescue, Restore, choose
 from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.situation import Situation
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.catalogue import Reach, candidates
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import Manifest
+from agent.model.copying import replace
 from agent.model.decision.actions import AlertOperator, Decision, FileReport, MarkBad
-from agent.model.decision.tasks import FetchSource, TaskEnded
+from agent.model.decision.names import external_name
+from agent.model.decision.tasks import FetchSource
+from agent.model.host.disk import SourceSize
 from agent.model.known import Unknown, known_or
 from agent.model.memory.failing_calls import NEEDED_FOR_A_BOOT
 from agent.model.observation import FACTS, BucketUnsound, Observation
@@ -72,6 +74,9 @@ def _failing_call(s: Situation) -> str:
         service = "EC2" if FACTS[fact] == "ec2" else "the bucket"
         return f"{me} cannot read {service} ({failing[fact].error})"
 
+    if (records := s.observed.failed_reads().get("earlier_records")) is not None:
+        return f"{me} cannot read the bucket ({records.cause})"
+
     if FileReport in failing:
         return f"{me} cannot write to the bucket ({failing[FileReport].error})"
     # An agent writes a record only after its test of conditional writes, which needs the same right.
@@ -104,6 +109,8 @@ def _lack_of_a_source(s: Situation, record: GenerationRecord, fleet: Fleet, lost
     match choice.source:
         case Restore(snapshot):
             obstacle = _cannot_fetch(s, snapshot) or _cannot_start(s, fleet, snapshot)
+        case Rescue() if isinstance(s.observed.manifest, Manifest):
+            obstacle = _cannot_start(s, fleet, s.observed.manifest)  # it stands in for the snapshot of that raft log
         case Fragment() as fragment if not will_replay:
             obstacle = _alerted(fragment.alert)
         case Decision(action=MarkBad(name)) as marking if not lost.with_data:
@@ -121,14 +128,17 @@ def _cannot_fetch(s: Situation, snapshot: Manifest) -> str:
     if archived is not None:
         return _alerted(archived_snapshot.await_s3_restore(archived))
 
-    # The last task may be another one, such as a snapshot that failed before the outage.
-    work = s.observed.work
-    has_tried = isinstance(work, TaskEnded) and work.task == FetchSource(snapshot)
-    return _alerted(alert_if_stuck(s)) if has_tried else ""
+    # The last task may be the retry, or another kind of task, such as a snapshot that failed before the outage.
+    has_failed = external_name(FetchSource) in s.memory.tasks.failed_kinds
+    return f"{s.me.instance} has failed to fetch {snapshot.name}" if has_failed else ""
 
 
 def _cannot_start(s: Situation, fleet: Fleet, snapshot: Manifest) -> str:
     """Return why none of the instances that stay can start on the snapshot. Replacements are likely to be the same."""
+    # Only the file shows how much of it counts for the quota. By its manifest, a full database would never fit.
+    if snapshot.sha256 not in s.disk.seeds:
+        s = replace(s, disk=replace(s.disk, source_sizes=(SourceSize(snapshot.sha256, used_bytes=0),)))
+
     reports = reporting_instances(s, fleet, known_or(s.observed.reports, ())).values()
     refusals = [refusal for report in reports if (refusal := first_unmet(s, snapshot, report)) is not None]
     return refusals[0].fact if refusals and len(refusals) == len(reports) else ""

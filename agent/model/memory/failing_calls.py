@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from agent.model.decision.actions import Action, ClaimRevival, FileReport, NoteRevival, Outcome
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.memory.attempts import Attempt
 from agent.model.memory.failed_reads import LONGEST_GAP
 from agent.model.observation import Observation
@@ -42,9 +42,12 @@ def failed_reads_for_a_boot(observed: Observation) -> dict[str, Unknown]:
     """Return this round's failed reads that keep an agent from booting an instance."""
     failed = {name: why for name, why in observed.failed_reads().items() if name in NEEDED_FOR_A_BOOT}
 
-    # An invalid manifest stays until a recovery marks it as bad, and that needs the disks gone. A boot does without it.
-    if "manifest" in failed and failed["manifest"].why is UnknownReason.MALFORMED:
-        del failed["manifest"]
+    # A boot does without a manifest that is invalid, or that S3 has archived. Only a recovery would deal with those,
+    # and it cannot begin while the disks are kept.
+    if (manifest := failed.get("manifest")) is not None:
+        any_is_archived = any(snapshot.manifest_archived for snapshot in known_or(observed.snapshots, ()))
+        if manifest.why is UnknownReason.MALFORMED or (manifest.why is UnknownReason.OURS and any_is_archived):
+            del failed["manifest"]
     return failed
 
 

@@ -87,7 +87,7 @@ def check_heartbeat_hook_of(action: HeartbeatHookOf, observed: Observation, memo
     is_given_up = instance is not None and (instance.is_stopped or instance.healthy is False or instance.awaits_its_end)
     call_has_failed = last is not None and _has_failed_to_boot(last, instance)
 
-    # On hold no recovery runs, so a heartbeat prolongs nothing.
+    # On hold, an operator may boot the instance by hand, whatever has come of the agents' boot.
     tags = [] if fleet is None else [group.hold for group in fleet.groups] + [one.hold for one in fleet.instances]
     is_held = any(isinstance(hold, Hold) for hold in (known_or(observed.hold, memory.bucket.hold), *tags))
     is_suspended = fleet is not None and any(not group.replaces for group in fleet.groups)

@@ -39,7 +39,7 @@ from agent.summary.evidence import Evidence
 from agent.summary.problems.excluded_instances import unfenced
 from agent.summary.revivals import kept_in_their_hooks, planned_starts
 from agent.summary.steps import AS_OPERATOR, cluster_holds
-from agent.summary.values import AgentState, Problem, Row, Summary
+from agent.summary.values import AgentState, Health, Problem, Row, Summary
 from agent.summary.views import Hook, Machine
 
 HOOK_TIMEOUT = timedelta(minutes=10)
@@ -92,14 +92,15 @@ def with_kept_hooks(problem: Problem, summary: Summary, evidence: Evidence) -> P
     cause = delays[names[0]].cause
     kept = f"{cause} delays the boot, so the agents keep the terminating {whose} waiting. AWS allows that {limit}"
 
-    # The recovery would still wait for another silent instance, so the termination would only delete disks.
-    if others := sorted(_blocking_for_long(summary, evidence).difference(names)):
-        waits = f"a recovery would also wait for {all_of(others)}"
-        return problem.reworded(problem.headline, "; ".join(filter(None, (problem.detail, kept, waits))))
+    # A termination would only delete disks if the recovery waited for another silent instance too.
+    others = sorted(_blocking_for_long(summary, evidence).difference(names))
+    waits = f"a recovery would also wait for {all_of(others)}" if others else ""
+    problem = problem.reworded(problem.headline, "; ".join(filter(None, (problem.detail, kept, waits))))
+    if others or summary.health is not Health.NO_QUORUM:  # with any other health, a quorum may serve
+        return problem
 
     # `terminations.py` leaves this step out during a hold, and while anything else would stop that recovery.
     end = terminate_hung(*names, effect="the agents then recover", only_if="you cannot wait", may_lose_writes=True)
-    problem = problem.reworded(problem.headline, "; ".join(filter(None, (problem.detail, kept))))
     return problem.advising(*problem.advice, replace(end, has_deadline=True))
 
 

@@ -2,6 +2,7 @@
 
 - **A hold** says that an operator works on the cluster or on that instance. On hold, the agents would not replace a
   terminated member either. The step that ends the hold takes the termination's place, so the advice still leads on.
+  If the end of a hold would delete disks, every step that ends it says so.
 - **Another problem** may say to terminate no member, because no replacement could join, and no recovery could run.
   A termination would then only destroy a disk. It is advised again once that problem is fixed.
 - **An obstacle to the recovery** is such a problem. It is stated here, because it matters only beside that advice.
@@ -10,18 +11,25 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from agent.decide.lifecycle.revival.hindrances import Delay
+from agent.model.aws.fleet import LIVE
 from agent.model.decision.advice import Advice, Do, Step, in_words
+from agent.model.units import all_of
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems.healing import may_get_no_successor
+from agent.summary.revivals import kept_in_their_hooks
 from agent.summary.values import ActiveHold, Health, Problem, Summary
 
 
 def holds_on(instances: Iterable[str], summary: Summary, evidence: Evidence) -> list[ActiveHold]:
-    """Return the holds that apply to any of these instances: the cluster's, and those of their own tags."""
+    """Return the holds that apply to any of these instances: the cluster's, and those of tags."""
     # `summary.holds` lacks the tag of a stopped instance, which pauses no agent. That instance is on hold all the same.
-    machines = map(evidence.machine, instances)
+    # Without a quorum, the tag of any instance keeps the agents from booting the others, and may stop the recovery.
+    machines = list(map(evidence.machine, instances))
+    if summary.health is Health.NO_QUORUM:
+        machines = [machine for machine in evidence.machines if machine.state in LIVE]
     return [*steps.cluster_holds(summary), *(machine.hold for machine in machines if machine and machine.hold)]
 
 
@@ -60,34 +68,52 @@ def _obstacle_to_the_recovery(summary: Summary, evidence: Evidence) -> Iterator[
         yield problem.advising(fix)
 
 
-def _lack_of_instances(answering: Iterable[str], evidence: Evidence) -> str:
-    machines = map(evidence.machine, answering)
-    if all(machine is not None and machine.terminating for machine in machines) and may_get_no_successor(evidence):
+def _lack_of_instances(answering: set[str], evidence: Evidence) -> str:
+    machines = [machine for machine in evidence.machines if machine.instance in answering]
+    if machines and all(machine.terminating for machine in machines) and may_get_no_successor(evidence):
         return "the remaining instances are terminating, and their group may launch no member"
     return ""
 
 
 def _allowed(advice: Advice, summary: Summary, evidence: Evidence) -> Advice:
-    if all(step.do is not Do.TERMINATE for step in advice):
-        return advice
-    allowed = (each for step in advice for each in _in_place_of(step, summary, evidence, is_first=step is advice[0]))
-    return tuple(dict.fromkeys(allowed))
+    if any(step.do is Do.TERMINATE for step in advice):
+        allowed = (
+            each for step in advice for each in _in_place_of(step, summary, evidence, is_first=step is advice[0])
+        )
+        advice = tuple(dict.fromkeys(allowed))
+    return _with_cost_of_releases(advice, summary, evidence)
 
 
 def _in_place_of(step: Step, summary: Summary, evidence: Evidence, *, is_first: bool) -> Iterator[Step]:
     """Yield the step itself, or the steps that must come before it may be advised."""
     if step.do is not Do.TERMINATE:
         yield step
-    elif holds := holds_on(step.instances, summary, evidence):
-        # The step for an overdue wait needs no substitute yet. It comes here again once the wait is overdue.
-        if not step.if_late:
-            yield from (_under_condition(steps.release(hold), step.only_if) for hold in holds)
     elif warning := _warning_against(step, summary):
         # A last resort needs no substitute, because the other problem shows its warning. But advice must have a start.
         if is_first:
             yield warning
+    elif holds := holds_on(step.instances, summary, evidence):
+        # The step for an overdue wait needs no substitute yet. It comes here again once the wait is overdue.
+        if not step.if_late:
+            yield from (_under_condition(steps.release(hold), step.only_if) for hold in holds)
     else:
         yield step
+
+
+def _with_cost_of_releases(advice: Advice, summary: Summary, evidence: Evidence) -> Advice:
+    """Return the advice in which each step that ends a hold names the disks that nothing but a hold keeps."""
+    names = sorted(name for name, delay in kept_in_their_hooks(evidence).items() if delay is Delay.ONLY_A_HOLD)
+    if not names:
+        return advice
+
+    releases = {replace(steps.release(hold), only_if="") for hold in holds_on(names, summary, evidence)}
+    cost = f"the group then terminates {all_of(names)}, which no agent would boot"
+    return tuple(
+        replace(step, what=f"{step.what}; {cost}", may_lose_writes=True)
+        if replace(step, only_if="") in releases
+        else step
+        for step in advice
+    )
 
 
 def _under_condition(release: Step, only_if: str) -> Step:

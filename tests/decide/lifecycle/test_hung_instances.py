@@ -333,7 +333,6 @@ class TestGuards:
         the_log_archive=TWO.seeing(log_archive=TIMEOUT),
         the_snapshots=TWO.seeing(snapshots=TIMEOUT),
         the_manifest=VERIFIED.seeing(manifest=TIMEOUT),
-        the_test_of_conditional_writes=TWO.seeing(bucket=TIMEOUT),
         the_etcd_version=VERIFIED.seeing(etcd_version=TIMEOUT),
     )
     def test_it_waits_for_an_unknown_fact(self, example: Example) -> None:
@@ -639,3 +638,13 @@ class TestOwnReplacement:
     )
     def test_no_other_launch_is_abandoned(self, example: Example) -> None:
         assert example.checks_against(AbandonLaunch())
+
+
+@cluster.for_each(
+    the_restore_tool_is_missing=TWO.seeing(can_bump_revisions=Unknown(UnknownReason.OURS, "no etcdutl")),
+    the_agent_may_write_no_record=TWO.seeing(bucket=TIMEOUT).after_round(),
+)
+def test_no_disk_is_given_up_if_no_recovery_could_follow(example: Example) -> None:
+    assert (reporting(example).rule, reporting(example).action) == (RULE, Wait(Blocker.QUORUM))
+    alert = reporting(example.with_policy(hung_grace=None)).action_as(AlertOperator)
+    assert "terminate" not in alert.hint

@@ -23,6 +23,7 @@ from tests.kit.examples.revivals import (
     for_a_while,
     in_hooks,
     invalid,
+    later,
     revival,
     two_hung,
     two_stopped,
@@ -47,6 +48,7 @@ def failing(example: Example) -> Example:
 
 DELAYED = {
     Delay.HOLD: STOPPED.seeing(hold=HOLD),
+    Delay.ONLY_A_HOLD: STOPPED.seeing(hold=HOLD, revivals=(revival(B),)),
     Delay.SUSPENSION: with_group(STOPPED, replaces=False),
     Delay.FAILING_CALLS: failing(STOPPED),
     Delay.REFUSED_CALL: STOPPED.seeing(revivals=(REFUSED,)),
@@ -82,7 +84,7 @@ def test_a_fact_that_rules_the_boot_out_outweighs_all_but_a_hold(reason: RuledOu
     assert hindrance(example) is reason
     assert hindrance(failing(example)) is reason
     assert hindrance(with_group(example, replaces=False)) is reason
-    assert hindrance(example.seeing(hold=HOLD)) is Delay.HOLD
+    assert hindrance(example.seeing(hold=HOLD)) is Delay.ONLY_A_HOLD
 
 
 def test_an_instance_has_no_member_only_if_every_list_could_be_read() -> None:
@@ -100,7 +102,9 @@ def test_a_backup_from_this_outage_shows_a_quorum_only_beside_the_log_archive() 
 
 
 def test_an_instance_may_have_stopped_since_ec2_last_answered() -> None:
-    assert hindrance(for_a_while(RULED_OUT[RuledOut.STOPPING].seeing(fleet=TIMEOUT))) is Delay.FAILING_CALLS
+    failed_once = failing(RULED_OUT[RuledOut.STOPPING].seeing(fleet=TIMEOUT))
+    assert hindrance(failed_once) is RuledOut.STOPPING
+    assert hindrance(later(failed_once, 20).after_round()) is Delay.FAILING_CALLS
 
 
 @cluster.for_each(

@@ -10,7 +10,7 @@ from agent.model.aws.archived_objects import Archived
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import LeaderView
 from agent.model.decision.actions import ClaimRevival, FileReport, Outcome
-from agent.model.decision.tasks import FetchSource, TakeSnapshot, TaskEnded
+from agent.model.decision.tasks import FetchSource, NoTask, TakeSnapshot, TaskEnded
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.observation import BucketUnsound
 from tests.kit.examples import cluster
@@ -19,6 +19,7 @@ from tests.kit.examples.hung_instances import all_hang, listing
 from tests.kit.examples.kept_volumes import ledger
 from tests.kit.examples.log_archive import LAST, SERIES, ending_with, header, replay_of
 from tests.kit.examples.revivals import after, revival, two_stopped
+from tests.kit.examples.successors import FIT
 
 TWO, ALL = two_stopped(), all_hang()
 OWN, SURVIVOR = cluster.empty_report(D), cluster.data_report(A, B, C)
@@ -30,6 +31,8 @@ LATER = cluster.a_snapshot(cluster.snapshot_name(generation=2))
 FROM_THE_START = header(series=replace(SERIES, cluster_id=ALL.observed.head.initial_cluster_id, first_index=1))
 CUT_SHORT = replay_of(LAST, 1100, "chunk 20 is missing")
 FRAGMENT = replace(CUT_SHORT, replayed=replace(CUT_SHORT.replayed, is_on_start=True))
+FETCHED = frozenset({cluster.manifest().sha256})
+FILLS_THE_QUOTA = ALL.seeing(reports=cluster.fresh(replace(OWN, installation=replace(FIT, quota_bytes=1000))))
 
 
 def obstacle(example: Example) -> str:
@@ -63,9 +66,12 @@ OBSTACLES = {
         snapshots=(cluster.a_snapshot(FRAGMENT.name),), manifest=FRAGMENT, log_archive=ending_with(LAST)
     ),
     "S3 has archived it": in_glacier(restoring=False),
-    "cannot be saved or restored: no right": ALL.seeing(
-        work=TaskEnded(FetchSource(cluster.manifest()), NOW, NOW, DENIED)
-    ),
+    "has failed to fetch": ALL.seeing(work=TaskEnded(FetchSource(cluster.manifest()), NOW, NOW, DENIED))
+    .after_round()
+    .seeing(work=NoTask()),
+    "i-d cannot read the bucket (timed out": TWO.seeing(earlier_records=TIMEOUT),
+    "the source needs 3.7.0 or later": TWO.seeing(manifest=cluster.manifest(etcd_version="3.7.0")),
+    "etcd would refuse every write": FILLS_THE_QUOTA.seeing(disk=replace(ALL.observed.disk, seeds=FETCHED)),
     "the source needs 3.6.5 or later": ALL.seeing(manifest=cluster.manifest(etcd_version="3.6.5")),
     "whether the restore tool can bump": TWO.seeing(can_bump_revisions=Unknown(UnknownReason.OURS, "no etcdutl")),
 }
@@ -84,7 +90,8 @@ def test_the_obstacle_is_named(named: str) -> None:
     only_a_boot_would_fail=after(TWO.seeing(revivals=DENIED).after_round(), ClaimRevival(1, revival(B)), Outcome.MAYBE),
     an_older_snapshot_is_valid=ALL.seeing(snapshots=(OLDER, cluster.a_snapshot()), manifest=INVALID).after_round(),
     s3_restores_the_snapshot=in_glacier(restoring=True),
-    another_task_has_failed=ALL.seeing(work=TaskEnded(TakeSnapshot(1, "schedule"), NOW, NOW, DENIED)),
+    another_task_has_failed=ALL.seeing(work=TaskEnded(TakeSnapshot(1, "schedule"), NOW, NOW, DENIED)).after_round(),
+    only_the_manifest_fills_the_quota=FILLS_THE_QUOTA,
     one_instance_can_start=reporting(listing(ALL, E), OWN, cluster.empty_report(E, etcd_version="3.6.5")).seeing(
         manifest=cluster.manifest(etcd_version="3.6.5")
     ),

@@ -2,13 +2,14 @@
 
 from datetime import timedelta
 
+from agent.model.aws.archived_objects import Archived
 from agent.model.decision.actions import ClaimRevival, Outcome, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember_hold
 from agent.model.memory.attempts import Attempt
 from agent.model.memory.failing_calls import FailingCalls
-from tests.kit.examples.cluster import NOW, TIMEOUT, B
+from tests.kit.examples.cluster import NOW, TIMEOUT, B, a_snapshot, snapshot_name
 from tests.kit.examples.revivals import revival, two_stopped
 
 EXAMPLE = two_stopped()
@@ -55,6 +56,14 @@ def test_a_write_that_is_not_repeated_links_no_rare_failures() -> None:
 def test_only_the_manifest_may_be_invalid() -> None:
     invalid = Unknown(UnknownReason.MALFORMED)
     assert list(read(FailingCalls(), 0, manifest=invalid, reports=invalid).calls) == ["reports"]
+
+
+def test_an_archived_manifest_is_no_failure() -> None:
+    listed = (a_snapshot(archived=(Archived("acme", snapshot_name().manifest_key, "GLACIER", False),)),)
+    in_archive = Unknown(UnknownReason.OURS, "InvalidObjectState")
+    assert not read(FailingCalls(), 0, snapshots=listed, manifest=in_archive).calls
+    assert read(FailingCalls(), 0, snapshots=listed, manifest=TIMEOUT).calls
+    assert read(FailingCalls(), 0, manifest=in_archive).calls
 
 
 def test_the_read_of_the_hold_before_an_action_counts() -> None:

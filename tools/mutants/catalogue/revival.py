@@ -129,7 +129,7 @@ MUTANTS = (
         "a-hold-ends-the-heartbeats",
         "An operator who pauses the agents loses the only disks with the last writes.",
         "test_a_pause_keeps_the_disks_that_a_failure_has_kept",
-        replaces("what_hinders", "Delay.HOLD", "None"),
+        replaces("what_hinders", "Delay.HOLD if ruled_out is None else Delay.ONLY_A_HOLD", "None"),
     ),
     Mutant(
         "a-suspension-ends-the-heartbeats",

@@ -50,6 +50,7 @@ from agent.decide.recovery.loss import Lost, judge_loss
 from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.decide.recovery.next_generation import fetch_snapshot
 from agent.decide.recovery.outage import with_last_known_facts
+from agent.decide.recovery.outlook import obstacle_after_terminations
 from agent.decide.recovery.replay import replay_needed
 from agent.decide.recovery.source import best_survivor
 from agent.decide.recovery.source_choice import snapshot_to_restore
@@ -65,7 +66,7 @@ from agent.model.decision.advice import Step, repair, terminate_hung
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
-from agent.model.observation import BucketSound, Observation
+from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.units import all_of, duration, one_of
 
@@ -89,6 +90,7 @@ class _Deadlock:
     hung: tuple[InstanceId, ...]  # empty if the recovery waits only for a kept volume
     with_data: tuple[Report, ...]  # the reports of the surviving members
     keeps_volumes: bool  # every hung instance has a kept volume
+    obstacle: str  # what would stop the recovery even after their termination; "": nothing is known to
 
     def __str__(self) -> str:
         return (
@@ -189,7 +191,7 @@ def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
         return None
 
     kept = {entry.instance for entry in volumes}
-    return _Deadlock(record, fleet, hung, verdict.with_data, keeps_volumes=kept.issuperset(hung))
+    return _Deadlock(record, fleet, hung, verdict.with_data, kept.issuperset(hung), obstacle_after_terminations(s))
 
 
 def _is_ending(instance: Instance) -> bool:
@@ -200,13 +202,10 @@ def _is_ending(instance: Instance) -> bool:
 
 def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision | NoDecision:
     """Return the decision for a deadlock without a quorum, in which some instance hangs: alert, wait or complete."""
-    # 1. Something must remain to recover from, and the agents must be able to write the next record.
+    # 1. Something must remain to recover from.
     source_step = _secure_source(s, deadlock)
     if not isinstance(source_step, _SourceIsSafe):
         return source_step
-    if not isinstance(s.observed.bucket, BucketSound):
-        why = f"no recovery could follow before the bucket's conditional writes are tested: {s.observed.bucket}"
-        return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; {why}")
 
     # 2. The settings must allow it, and the group must take only the hung instances.
     grace = _grace(s.policy, keeps_volumes=deadlock.keeps_volumes)
@@ -219,6 +218,10 @@ def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision |
         return _alert_on_deadlock(deadlock, choice.why)
     if isinstance(choice, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the group's health checks, hooks and refreshes are {choice}")
+
+    # The termination cannot be undone, so nothing else may be known to stop the recovery. `status` names the obstacle.
+    if deadlock.obstacle:
+        return wait(Blocker.QUORUM, f"{deadlock}; no recovery could follow the termination: {deadlock.obstacle}")
 
     # 3. Members that are only cut off from here go on storing backups. So the bucket must be able to show a hang.
     hung_for = silent_for(s, deadlock.hung)
@@ -356,7 +359,10 @@ def _continues_start(s: Situation, record: GenerationRecord) -> bool:
 
 
 def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> actions.Decision:
-    """Alert with the advice to revive the hung instances, and as a last resort to terminate them."""
+    """Alert with the advice to revive the hung instances, and as a last resort to terminate them, if that can help."""
+    if deadlock.obstacle:
+        return alert_with_steps(str(deadlock), why, _bring_back(deadlock.hung))
+
     end = terminate_hung(*deadlock.hung, effect=deadlock.possible_loss)
     last_resort = replace(end, only_if="that is impossible", may_lose_writes=not deadlock.keeps_volumes)
     return alert_with_steps(str(deadlock), why, _bring_back(deadlock.hung), last_resort)

@@ -158,7 +158,7 @@ def _may_have_a_quorum(s: Situation, record: GenerationRecord, fleet: Fleet) -> 
         return True
 
     # 2. Members with a quorum file no reports. So AWS must know of a fault on enough of the silent voters. If the
-    #    newest manifest is invalid, an instance that no other list names may be one of them.
+    #    newest manifest is unusable, an instance that no other list names may be one of them.
     votes = _votes_by_instance(s, record)
     may_lack_voters = "manifest" in s.observed.failed_reads()
     silent = (instance for instance in fleet.up if votes.get(instance.id, may_lack_voters) and instance.id not in views)

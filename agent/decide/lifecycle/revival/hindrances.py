@@ -34,6 +34,7 @@ from agent.model.copying import replace
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 from agent.model.memory.failed_reads import LONGEST_GAP
+from agent.model.memory.failing_calls import LASTS_AFTER
 
 ANSWERED_WITHIN = timedelta(seconds=10)
 """Unless something fails, a claim gets its call and that call's answer within this time."""
@@ -43,6 +44,7 @@ class Delay(StrEnum):
     """What keeps an instance from its boot for now. The values are in the agent's view."""
 
     HOLD = "hold"
+    ONLY_A_HOLD = "only-a-hold"  # the boot is ruled out, so the disk is deleted once the hold ends
     SUSPENSION = "suspension"  # an operator has suspended a process with which the group replaces instances
     FAILING_CALLS = "failing-calls"  # reads or writes that every boot needs keep failing
     REFUSED_CALL = "refused-call"  # EC2 lacks the capacity, or the call has had no effect; the agents repeat it
@@ -52,7 +54,9 @@ class Delay(StrEnum):
     @property
     def cause(self) -> str:
         """The subject of a sentence such as "a hold delays the boot"."""
-        return {Delay.HOLD: "a hold", Delay.SUSPENSION: "a suspended process of the group"}.get(self, "a failure")
+        if self in (Delay.HOLD, Delay.ONLY_A_HOLD):
+            return "a hold"
+        return "a suspended process of the group" if self is Delay.SUSPENSION else "a failure"
 
 
 class RuledOut(Enum):
@@ -72,13 +76,12 @@ class RuledOut(Enum):
 
 def what_hinders(s: Situation, instance: Instance, fleet: FleetDescription) -> Delay | RuledOut | None:
     """Return the first case that applies, or None if nothing is known to be in the boot's way."""
-    # A hold comes first. It stops the recovery too, so keeping the disk costs no time. And its operator may be about to
-    # boot the instance by hand, whatever has come of the agents' boot.
-    if is_held(s, fleet):
-        return Delay.HOLD
-
     state = _recent_state(s, instance)
     ruled_out = _by_the_cluster(s) or _by_the_instance(s, instance) or _by_its_last_boot(state)
+
+    # A hold keeps the disk in any case. Its operator is at work, and may be about to boot the instance by hand.
+    if is_held(s, fleet):
+        return Delay.HOLD if ruled_out is None else Delay.ONLY_A_HOLD
     if ruled_out is not None:
         return ruled_out
 
@@ -147,8 +150,10 @@ def _members_store_backups(s: Situation) -> bool:
 
 
 def _by_the_instance(s: Situation, instance: Instance) -> RuledOut | None:
-    # While EC2 fails, the instance may have stopped since its last listing.
-    if instance.state is InstanceState.STOPPING and "fleet" not in s.memory.revivals.failing.calls:
+    # While EC2 keeps failing, the instance may have stopped since its last listing.
+    failed = s.memory.failed_reads.ec2
+    is_outdated = failed is not None and failed.last_at - failed.first_at >= LASTS_AFTER
+    if instance.state is InstanceState.STOPPING and not is_outdated:
         return RuledOut.STOPPING
 
     reporting = {report.instance for report in fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)}
