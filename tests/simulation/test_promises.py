@@ -119,6 +119,22 @@ def test_needed_snapshots_expire(begin: Begin) -> None:
         sim.promises.at_expiry([oldest])
 
 
+def test_the_last_sound_snapshot_of_a_generation_expires_behind_one_that_is_marked_as_bad(begin: Begin) -> None:
+    sim = backed_up(begin, 0)
+    sim.run_until(lambda: len(snapshots(sim)) > 1, within=600)
+    *older, newest = snapshots(sim)
+    later = replace(newest, generation=GenerationNumber(2))
+    sim.objects[later.data_key] = sim.objects[newest.data_key]
+    sim.objects[later.manifest_key] = sim.objects[newest.manifest_key]
+
+    sim.objects[newest.data_key] = ("rotten", sim.now)
+    sim.promises.at_expiry(older)
+
+    sim.objects[newest.bad_key] = ("rotten", sim.now)
+    with pytest.raises(Broken, match="the newest of its generation"):
+        sim.promises.at_expiry(older)
+
+
 # ---- a running etcd is left alone
 
 

@@ -233,17 +233,25 @@ class Promises:
 
     def at_expiry(self, names: Sequence[SnapshotName]) -> None:
         left = [name for name, _ in self.sim.sound_snapshots() if name not in names]
+        # No listing shows that a snapshot's data has rotted. Retention must go by it until it is marked as bad.
+        seem_sound = [name for name in self.sim.snapshot_names() if name not in names and self._seems_sound(name)]
         seeds = {each.seed.manifest.removesuffix(MANIFEST) for each in self.sim.records.values() if each.seed}
         for name in names:
             if not any(name < each for each in left):
                 raise Broken(f"{name} is deleted, and no newer sound snapshot stays")
-            if not any(name < each and name.generation == each.generation for each in left) and self._is_sound(name):
+            if not any(name < each and name.generation == each.generation for each in seem_sound) and self._is_sound(
+                name
+            ):
                 raise Broken(f"{name} is deleted, the newest of its generation")
             if str(name) in seeds and self._is_the_newest_source(name):
                 raise Broken(f"{name} is deleted, which is the newest generation's source")
 
     def _is_sound(self, name: SnapshotName) -> bool:
         return any(each == name for each, _ in self.sim.sound_snapshots())
+
+    def _seems_sound(self, name: SnapshotName) -> bool:
+        stored = self.sim.objects
+        return name.data_key in stored and name.manifest_key in stored and name.bad_key not in stored
 
     def _is_the_newest_source(self, name: SnapshotName) -> bool:
         head = max(self.sim.records.values(), key=lambda each: each.generation)
