@@ -6,6 +6,7 @@ Every row of `TABLE` plays the same story:
 2. A damaged snapshot of that state becomes the newest one.
 3. The role is revoked, the lock goes to "present", and the data becomes "bad".
 4. The command is tried with each obstacle that must refuse it, and then restores under write load.
+5. The lock goes to "later", the data becomes "worse", and the same command is repeated.
 
 Each column has a function that checks its cell. A row without a cell, or a cell that its column does not know, fails.
 """
@@ -57,9 +58,10 @@ class Cell(StrEnum):
     NO_DATA = "cannot apply: an empty cluster has no file to damage, no version of etcd and no locks"
     ITS_OWN = "cannot apply: another site's backups bring their own locks and accounts; a flag to keep any is refused"
     FENCED = "cannot apply: a fence is final, and the plan says so"
+    ONLY_ONCE = "a repeat succeeds and restores nothing, because this site has the other site's data already"
 
 
-PASSES, REFUSED, CHOICE, NO_DATA, ITS_OWN, FENCED = Cell
+PASSES, REFUSED, CHOICE, NO_DATA, ITS_OWN, FENCED, ONLY_ONCE = Cell
 
 
 @dataclass(frozen=True)
@@ -71,21 +73,22 @@ class Row:
     locks: Cell
     rights: Cell
     undo: Cell
+    repeat: Cell  # If it passes, the stop, the locks, the rights and the undo are checked again, in a later generation.
 
 
 # fmt: off
 AT_ONE_SITE = (
-    #    source                         damage   start    stop    locks    rights   undo
-    Row("a_time",                       PASSES,  REFUSED, PASSES, PASSES,  PASSES,  PASSES),
-    Row("a_snapshot",                   REFUSED, REFUSED, PASSES, PASSES,  PASSES,  PASSES),
-    Row("a_file",                       REFUSED, REFUSED, PASSES, PASSES,  PASSES,  PASSES),
-    Row("an_earlier_generations_file",  REFUSED, REFUSED, PASSES, PASSES,  PASSES,  PASSES),
-    Row("old_versions",                 PASSES,  REFUSED, PASSES, CHOICE,  CHOICE,  PASSES),
-    Row("old_versions_of_its_own_copy", PASSES,  REFUSED, PASSES, CHOICE,  CHOICE,  PASSES),
-    Row("no_data",                      NO_DATA, NO_DATA, PASSES, NO_DATA, PASSES,  PASSES),
+    #    source                         damage   start    stop    locks    rights   undo    repeat
+    Row("a_time",                       PASSES,  REFUSED, PASSES, PASSES,  PASSES,  PASSES, PASSES),
+    Row("a_snapshot",                   REFUSED, REFUSED, PASSES, PASSES,  PASSES,  PASSES, PASSES),
+    Row("a_file",                       REFUSED, REFUSED, PASSES, PASSES,  PASSES,  PASSES, PASSES),
+    Row("an_earlier_generations_file",  REFUSED, REFUSED, PASSES, PASSES,  PASSES,  PASSES, PASSES),
+    Row("old_versions",                 PASSES,  REFUSED, PASSES, CHOICE,  CHOICE,  PASSES, PASSES),
+    Row("old_versions_of_its_own_copy", PASSES,  REFUSED, PASSES, CHOICE,  CHOICE,  PASSES, PASSES),
+    Row("no_data",                      NO_DATA, NO_DATA, PASSES, NO_DATA, PASSES,  PASSES, PASSES),
 )
-FAILOVER = Row("another_sites_backups", PASSES,  REFUSED, PASSES, ITS_OWN, ITS_OWN, FENCED)
-MOVE =     Row("a_planned_move",        PASSES,  REFUSED, PASSES, PASSES,  PASSES,  FENCED)
+FAILOVER = Row("another_sites_backups", PASSES,  REFUSED, PASSES, ITS_OWN, ITS_OWN, FENCED, ONLY_ONCE)
+MOVE =     Row("a_planned_move",        PASSES,  REFUSED, PASSES, PASSES,  PASSES,  FENCED, ONLY_ONCE)
 # fmt: on
 
 
@@ -128,16 +131,24 @@ def check(row: Row, restore: Restore) -> None:
     # Each refusal leaves the cluster as it was, so that one restore serves all cells of the row.
     try_instances_that_cannot_start(row.start, restore)
     try_a_damaged_file(row.damage, restore)
+    done = restore_and_check(row, restore, holder="present")
+    check_damage(row.damage, restore, done)
+    check_repeat(row, restore)
+
+
+def restore_and_check(row: Row, restore: Restore, holder: str) -> Done:
+    """Check the cells that apply to a repeat too. `holder` has the lock before the restore."""
     flags = choose(row.locks, restore, "--keep-locks", besides="--keep-accounts")
     flags += choose(row.rights, restore, "--keep-accounts", besides="--keep-locks")
 
     done = restore.under_load(flags)
 
-    check_data(row.damage, restore, done)
+    assert value_of(restore.target, DATA) == restore.data
     check_stop(row.stop, done)
-    check_locks(row.locks, restore)
+    check_locks(row.locks, restore, holder)
     check_rights(row.rights, restore)
     check_undo(row.undo, restore, done)
+    return done
 
 
 # ---- the columns -----------------------------------------------------------------------------------------------------
@@ -169,8 +180,7 @@ def choose(cell: Cell, restore: Restore, flag: str, besides: str) -> list[str]:
     return []
 
 
-def check_data(cell: Cell, restore: Restore, done: Done) -> None:
-    assert value_of(restore.target, DATA) == restore.data
+def check_damage(cell: Cell, restore: Restore, done: Done) -> None:
     assert (cell is PASSES) == bool(restore.source.skips)
     if cell is PASSES:
         assert any(each.endswith(restore.source.skips.data_key) for each in done.read), "the damage was never met"
@@ -183,8 +193,8 @@ def check_stop(cell: Cell, done: Done) -> None:
     assert recovery.acknowledged_at(done.last_write) < done.recorded_at
 
 
-def check_locks(cell: Cell, restore: Restore) -> None:
-    holder = {PASSES: "present", CHOICE: "present", ITS_OWN: "former", NO_DATA: ""}[cell]
+def check_locks(cell: Cell, restore: Restore, last_holder: str) -> None:
+    holder = {PASSES: last_holder, CHOICE: last_holder, ITS_OWN: "former", NO_DATA: ""}[cell]
     assert value_of(restore.target, LOCK) == holder
 
 
@@ -222,6 +232,19 @@ def check_undo(cell: Cell, restore: Restore, done: Done) -> None:
     assert advice in entry
     troubles = [each["text"] for each in changes if each["source"] == "agent" or each["subject"] == "outage"]
     assert not troubles, json.dumps(changes, indent=1)
+
+
+def check_repeat(row: Row, restore: Restore) -> None:
+    """The cluster that serves now has begun after the source's time, and has another ID than the source."""
+    write(restore.target, "later", "worse")
+    if row.repeat is PASSES:
+        restore_and_check(row, restore, holder="later")
+        return
+
+    assert row.repeat is ONLY_ONCE
+    restore.changes_nothing(restore.source.options, code=0)
+    assert value_of(restore.target, DATA) == "worse"
+    assert value_of(restore.target, LOCK) == "later"
 
 
 # ---- the rows of one site: each returns how the command names the saved state ----------------------------------------
@@ -407,9 +430,12 @@ class Restore:
         return self.target.type(command, by=self.by, code=code)
 
     def refused(self, options: str) -> str:
-        """Return the output of a command that fails, and has written neither a hold nor a record at any site."""
+        return self.changes_nothing(options, code=1)
+
+    def changes_nothing(self, options: str, code: int) -> str:
+        """Return the output of a command that has written neither a hold nor a record at any site."""
         before = {lab: holds_and_records(lab) for lab in self._labs}
-        said = self._type(options, code=1)
+        said = self._type(options, code)
         assert {lab: holds_and_records(lab) for lab in self._labs} == before, said
         return said
 

@@ -11,18 +11,23 @@ and ends a handover that the backups do not show. A snapshot is impossible if it
 revision that has not been reached. `plan.other_backups` makes these judgements.
 """
 
+from collections.abc import Iterable
 from dataclasses import replace
+from functools import partial
 
 from agent.bucket.client import S3Bucket
 from agent.cli.recover.output import REPEAT_UNLESS_IT_STARTS, STARTS_LATER
 from agent.cli.recover.plan.other_backups import LiveBucket
-from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.report import RecoveryReport, quorum_is_of_head
 from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.shared.backups import Backups
 from agent.cli.shared.hold_changes import change_hold, discard_unreadable_hold
+from agent.model.bucket.generation import NewestRecords
 from agent.model.bucket.handover import Direction, Handover, Phase
+from agent.model.bucket.newest_generation import NewestGeneration
 from agent.model.bucket.stored_hold import StoredHold
+from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused, try_read
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber
@@ -44,7 +49,8 @@ def read_report_as_of(clients: Wiring, backups: Backups) -> RecoveryReport:
     handover = try_read(bucket.handover)
     hold = try_read(bucket.hold)
     snapshots = tuple(snapshot.name for snapshot in bucket.snapshots())
-    head = try_read(lambda: bucket.newest_records().valid)
+    records = try_read(bucket.newest_records)
+    head = records if isinstance(records, Unknown) else records.valid
 
     live = LiveBucket(
         backups=backups.name,
@@ -54,6 +60,8 @@ def read_report_as_of(clients: Wiring, backups: Backups) -> RecoveryReport:
         traces=frozenset({*folder_numbers, *(entry.generation for entry in known_or(ledger, ()))}),
         snapshots=snapshots,
         revision_in_backups=max((snapshot.name.revision for snapshot in report.listed), default=0),
+        serving_generation=_serving_generation(bucket, report, record_numbers),
+        followed_generation=_followed_generation(records),
         # These two are set only where the live bucket differs from the backups.
         other_head=None if head == report.head else head,
         other_handover=None if _is_the_same(handover, try_read(backups.clients.bucket.handover)) else handover,
@@ -63,6 +71,30 @@ def read_report_as_of(clients: Wiring, backups: Backups) -> RecoveryReport:
         lacks_records=head is None or (not isinstance(head, Unknown) and head.number < report.newest_record),
     )
     return replace(report, live=live)
+
+
+def _serving_generation(
+    bucket: S3Bucket, report: RecoveryReport, record_numbers: Iterable[int]
+) -> GenerationNumber | None:
+    """Return the generation that has the cluster ID of the quorum that answers, or None if no record shows that."""
+    quorum = report.observed.membership
+    if not isinstance(quorum, Membership) or quorum_is_of_head(report):
+        return None
+
+    # The oldest record wins, because a forged copy under a later number gives the same ID.
+    numbers = [GenerationNumber(number) for number in record_numbers if number >= report.newest_record]
+    for record in known_or(try_read(partial(bucket.records, numbers)), ()):
+        formed = known_or(try_read(partial(bucket.formed, record.generation)), None)
+        if not NewestGeneration(record, formed).why_not(quorum.cluster_id):
+            return record.generation
+    return None
+
+
+def _followed_generation(records: NewestRecords | Unknown) -> int:
+    """Return the newest record's generation, or 0 if the agents cannot follow that record."""
+    if isinstance(records, Unknown) or records.invalid or records.valid is None:
+        return 0
+    return records.valid.generation
 
 
 def _is_the_same(now: Handover | Unknown | None, then: Handover | Unknown | None) -> bool:

@@ -54,7 +54,7 @@ from agent.cli.recover.plan.copies import describe_state
 from agent.cli.recover.plan.points import why_not_archived
 from agent.cli.recover.plan.present_state import seems_to_serve
 from agent.cli.recover.plan.records.without_quorum import lacks_records
-from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.report import RecoveryReport, present_generation
 from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.source_checks import Access
@@ -237,10 +237,10 @@ class _Run:
         members = stop.cluster_to_stop(draft.plan, report)
         # This plan has no cluster to stop, and ignores the reason. But a quorum may return during the prompt. The
         # second plan then has a cluster to stop, and gives this reason for doing without the untried log archive.
-        if members is None or report.head is None:
-            return "no quorum answered when the plan was made"
+        if members is None or (generation := present_generation(report)) is None:
+            return "there was no cluster to stop when the plan was made"
         stopper = self.here.stopper(self.request.operator.name)
-        return why_not_archived(report) or stopper.try_archive(report.head.generation, members)
+        return why_not_archived(report) or stopper.try_archive(generation, members)
 
     def show_and_offer_locks(self, draft: _Draft) -> _Draft:
         """Show the plan, and return the draft with the keys that are to be kept.

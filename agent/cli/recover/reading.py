@@ -230,7 +230,11 @@ def _client_urls(clients: Wiring, fleet: Fleet) -> list[tuple[InstanceId, Client
 
 def _membership(clients: Wiring, answers: Statuses) -> Membership | Unknown:
     """Return the member list as a quorum confirms it, or Unknown if no member that has answered has a quorum."""
-    membership = read_membership(clients.etcd, answers.values())
+    # A replaced generation may still have a quorum beside the next one, which has raised its revisions. Ask that first.
+    latest = max((status for _, status in answers.values()), key=lambda status: status.revision, default=None)
+    of_latest = [(url, status) for url, status in answers.values() if latest and status.cluster_id == latest.cluster_id]
+    others = [answer for answer in answers.values() if answer not in of_latest]
+    membership = read_membership(clients.etcd, [*of_latest, *others])
     if isinstance(membership, Membership):
         return membership
     return Unknown(UnknownReason.UNREACHABLE, "no reachable etcd has a quorum")

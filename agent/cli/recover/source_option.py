@@ -19,7 +19,7 @@ from agent.cli.past.point_argument import Selector, is_point, point_argument
 from agent.cli.past.states import choose
 from agent.cli.recover.opened import OpenedSource, commit_import, import_manifest, store_import
 from agent.cli.recover.plan import better_data, choice, suggestions
-from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, living_cluster
 from agent.cli.recover.plan.source import EMPTY, Source
 from agent.cli.recover.request import Request
 from agent.cli.shared import console
@@ -34,7 +34,6 @@ from agent.model.bucket.catalogue import newest_readable
 from agent.model.bucket.log_archive import Point
 from agent.model.bucket.snapshot import BackupInspection, Manifest, SnapshotName
 from agent.model.commands import advised
-from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused
 from agent.model.known import Unknown
 from agent.system.temporary_folder import NoRoom
@@ -112,11 +111,11 @@ def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: st
     # If the point's generation still serves, the plan shows its number of keys at that point and now. `members.via` is
     # the member that has answered, and revision 0 means the current one. Since a rollback, the members have other data
     # at the same revision.
-    members = report.observed.membership
+    members = living_cluster(report)
     head = report.head
     reached = replayed.reached
     is_of_the_members = head is not None and head.generation == reached.generation and not reached.is_before_rollback
-    if isinstance(members, Membership) and is_of_the_members:
+    if members is not None and is_of_the_members:
         with suppress(CallError):  # etcd may have compacted that revision
             count = partial(here.clients.etcd.count_keys, members.via)
             reached = replace(reached, keys=(count(reached.revision), count(0)))

@@ -15,7 +15,7 @@ from typing import Any
 from agent.bucket.client import S3Bucket, exclusion_key
 from agent.cli.recover.locks.steps import Locks
 from agent.cli.recover.plan.points import DELETES_GO_ON
-from agent.cli.recover.plan.report import RecoveryReport, liveness_of
+from agent.cli.recover.plan.report import RecoveryReport, liveness_of, present_generation
 from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.undo import by_archive, undone_revisions
@@ -59,8 +59,9 @@ def write_record(
         _require_source_in_time(bucket, record)
         return () if plan.undo is None else plan.undo.notes(record.created_at)
 
-    # A stop replaces a running generation, so that generation has a record, and the plan has an `undo`.
-    assert report.head is not None
+    # A stop replaces a running generation, so that generation has a number, and the plan has an `undo`.
+    generation = present_generation(report)
+    assert generation is not None
     assert plan.undo is not None
     flags = plan.undo.flags
     without_archive = plan.undo.for_record(record.created_at)
@@ -78,13 +79,14 @@ def write_record(
 
     prepare = partial(locks.stored, source, is_stopped=True)
     stopped, kept = stopper.stop_and_write(
-        report.head.generation,
+        generation,
         plan.stops,
         prepare,
         with_kept,
         archives=plan.archives,
         is_point=source.needs_archive,
         is_outdated=Locks.is_outdated,
+        untrusted_record=0 if report.live is None else report.live.newest_record,
     )
 
     _require_source_in_time(bucket, kept.in_record(record))

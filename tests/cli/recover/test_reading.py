@@ -1,5 +1,6 @@
 """What `recover` concludes from its single read of the bucket, EC2 and etcd."""
 
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import timedelta
 from types import SimpleNamespace
@@ -15,21 +16,40 @@ from agent.cli.recover.reading import read_recovery_report
 from agent.decide.recovery.loss import NotProven
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import Phase
+from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.faults import Unavailable
+from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from tests.kit.aws.simulated_aws import SimulatedAws
-from tests.kit.examples.cluster import NOW, A, B, C, a_healthy_three, client, fleet, instance, me, record
+from tests.kit.examples.cluster import (
+    NOW,
+    OTHER_CLUSTER,
+    A,
+    B,
+    C,
+    a_healthy_three,
+    client,
+    fleet,
+    instance,
+    me,
+    record,
+    status,
+)
 from tests.kit.examples.handover import OLD, handover
 from tests.kit.examples.imported_data import an_import
 
 
-def read(aws: SimulatedAws) -> RecoveryReport:
-    """Return the recovery report where no etcd answers, but B's client port is open."""
+def read(aws: SimulatedAws, answers: Mapping[ClientUrl, MemberStatus] = frozendict()) -> RecoveryReport:
+    """Return the recovery report where only these members answer, each with a quorum, and B's client port is open."""
     clients: Any = SimpleNamespace(
         bucket=aws.bucket,
         chunks=aws.chunks,
         cloud=aws.cloud,
-        etcd=SimpleNamespace(statuses=lambda urls: {}, listening=lambda urls: {client(B)}),
+        etcd=SimpleNamespace(
+            statuses=lambda urls: answers,
+            listening=lambda urls: {client(B)},
+            membership=lambda url: Membership(answers[url].cluster_id, (), url),
+        ),
         clock=SimpleNamespace(now=lambda: NOW, nonce=lambda: "cafe"),
         policy=a_healthy_three().policy,
         me=me(A),
@@ -43,6 +63,13 @@ def test_without_a_record_an_open_client_port_may_be_a_cluster() -> None:
     liveness, why = liveness_of(read(SimulatedAws(fleet(instance(A), instance(B)))))
     assert liveness is Liveness.UNKNOWN
     assert B in why
+
+
+@pytest.mark.parametrize("later", [A, B])
+def test_of_two_quorums_the_one_with_the_raised_revisions_counts(later: str) -> None:
+    answers = {client(each): status(each, each) for each in (A, B)}
+    answers[client(later)] = replace(answers[client(later)], cluster_id=OTHER_CLUSTER, revision=10**9)
+    assert read(SimulatedAws(fleet(instance(A), instance(B))), answers).observed.membership.via == client(later)
 
 
 def test_one_listing_without_an_instance_does_not_prove_its_termination() -> None:

@@ -7,11 +7,12 @@ import pytest
 from agent.cli.recover.plan.agents import advice_on_excluded
 from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.locks import Keep
-from agent.cli.recover.plan.report import AgentCondition, RecoveryReport
+from agent.cli.recover.plan.report import AgentCondition, RecoveryReport, living_cluster
 from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.stop import with_stop
-from agent.cli.recover.replaced_cluster import condition_of, with_agents, with_rescues
+from agent.cli.recover.replaced_cluster import condition_of, with_agents, with_reach, with_rescues
+from agent.cli.shared.reachability import Unreachable
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.decision.advice import run
 from agent.model.etcd.accounts import Account, Accounts
@@ -21,7 +22,7 @@ from agent.summary.intake.failing_services import BUCKET, EC2
 from agent.summary.values import Activity, AgentState
 from agent.summary.views import AgentAnswer, AgentView, FailingService, TlsView
 from tests.kit.examples.cluster import IPS, NOW, A, B, C
-from tests.kit.examples.points import POINT, living
+from tests.kit.examples.points import POINT, as_of_before, living
 from tests.kit.examples.recovery import ALIVE, NO_DATA, SURVIVOR
 from tests.kit.recover.desk import FILE_IN_S3, Desk
 from tests.kit.recover.lock_databases import FakeLockDatabases
@@ -132,6 +133,12 @@ def test_a_dry_run_says_that_authentication_goes_off(source: str, capsys: pytest
     flags = {"dry_run": True, "keep_accounts": False, "no_keep_locks": True}
     assert desk.recover(source=source, databases=lambda: FakeLockDatabases(accounts_now=GUARDED), **flags) == 0
     assert "! AUTHENTICATION GOES OFF: it is on in the old cluster" in capsys.readouterr().out
+
+
+def test_as_of_stops_no_quorum_of_another_network() -> None:
+    elsewhere = Unreachable("the route leads to another network", is_another_network=True)
+    assert living_cluster(with_reach(as_of_before(), lambda _: elsewhere)) is None
+    assert with_reach(as_of_before(), lambda _: Unreachable("no password")) == as_of_before()
 
 
 def test_a_hold_is_named_for_every_source(capsys: pytest.CaptureFixture[str]) -> None:

@@ -5,12 +5,25 @@ from datetime import timedelta
 from typing import Any
 
 from agent.cli.past.points import Reached
+from agent.cli.recover.plan.other_backups import LiveBucket
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, Series
 from agent.model.bucket.snapshot import Replayed
 from agent.model.etcd.members import LogEnd
 from agent.model.ids import GenerationNumber
-from tests.kit.examples.cluster import CLUSTER, NOW, A, B, C, a_healthy_three, client, manifest, snapshot_name, status
+from tests.kit.examples.cluster import (
+    CLUSTER,
+    NOW,
+    OTHER_CLUSTER,
+    A,
+    B,
+    C,
+    a_healthy_three,
+    client,
+    manifest,
+    snapshot_name,
+    status,
+)
 from tests.kit.examples.recovery import recovery_report_of
 
 SERIES = Series(1, 850, CLUSTER, "3.5.30")
@@ -33,3 +46,17 @@ def living() -> RecoveryReport:
     example = example.seeing(reports=(), exclusions=(), snapshots=example.memory.snapshots.listed, manifest=manifest())
     report = recovery_report_of(example, answers={each: status(each) for each in (A, B, C)})
     return with_archive(replace(report, client_urls={each: client(each) for each in (A, B, C)}))
+
+
+def of_another_cluster() -> RecoveryReport:
+    """Three voters answer at revision 5,000, with another cluster ID than the bucket has for generation 1."""
+    report = living()
+    answers = {name: replace(each, cluster_id=OTHER_CLUSTER, revision=5000) for name, each in report.answers.items()}
+    membership = replace(report.observed.membership, cluster_id=OTHER_CLUSTER)
+    return replace(seeing_too(report, membership=membership), answers=answers)
+
+
+def as_of_before(**changes: Any) -> RecoveryReport:
+    """Generation 2 serves, and the facts are of a time in generation 1. `changes` are fields of `LiveBucket`."""
+    live = LiveBucket("the bucket as of noon", newest_record=2, serving_generation=2, followed_generation=2)
+    return replace(of_another_cluster(), live=replace(live, **changes))

@@ -12,8 +12,7 @@ from agent.cli.recover.locks.present import Present, Stale
 from agent.cli.recover.locks.steps import Locks
 from agent.cli.recover.plan import present_state
 from agent.cli.recover.plan.accounts import NO_KEEP_ACCOUNTS, AccountsPlan, cannot_keep, plan_accounts
-from agent.cli.recover.plan.points import living_cluster
-from agent.cli.recover.plan.report import Liveness, liveness_of
+from agent.cli.recover.plan.report import Liveness, liveness_of, living_cluster, why_none_lives
 from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.request import Request
@@ -90,7 +89,9 @@ class AccountKeeper:
         # What follows would be a replay that delays the end of an outage. With `--no-keep-accounts` it would only
         # give a warning. And agents without a login cannot run a cluster that has authentication on.
         if self._choice is False and (self.request.operator.yes or self.source.is_of_another_site):
-            return Unknown(UnknownReason.OURS, "no quorum answers, and a replay would delay the recovery")
+            return Unknown(
+                UnknownReason.OURS, f"{why_none_lives(present.report)}, and a replay would delay the recovery"
+            )
         is_down = liveness_of(present.report).state in (Liveness.LOST, Liveness.LEADERLESS)
         if is_down and not self.agents_log_in and not backup.accounts.enabled:
             return Accounts()

@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.cli.recover.plan import present_state
-from agent.cli.recover.plan.points import living_cluster, why_not_archived
-from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.cli.recover.plan.points import why_not_archived
+from agent.cli.recover.plan.report import RecoveryReport, living_cluster, present_generation
 from agent.cli.recover.write_stop import Applied, End
 from agent.model.bucket.snapshot import Manifest
 from agent.model.etcd.accounts import Accounts
@@ -81,9 +81,8 @@ class Present:
 
     def has_authentication_off(self) -> bool:
         """Return whether the members of a serving cluster say so. That spares a read of its database."""
-        if liveness_of(self.report).state is not Liveness.SERVES:
-            return False
-        answers = [try_read(partial(self.checks_logins, url)) for url in self.report.client_urls.values()]
+        urls = present_state.member_urls(self.report)
+        answers = [try_read(partial(self.checks_logins, url)) for url in urls.values()]
         return False in answers and True not in answers
 
     def later(self, last: End | None, *, is_stopped: bool) -> Present:
@@ -96,8 +95,9 @@ class Present:
         # Without a stop, the log archive may lag. A change of accounts raises no revision that would show that.
         archive_has_all = is_stopped and self.failed_replay is None
         if living_cluster(report) is not None and not archive_has_all and not isinstance(last, Applied):
+            urls = present_state.member_urls(report)
             leaders = (
-                Applied(report.client_urls[name], status) for name, status in report.answers.items() if status.leads
+                Applied(urls[name], status) for name, status in report.answers.items() if status.leads and name in urls
             )
             last = next(leaders, last)
 
@@ -107,7 +107,7 @@ class Present:
     def _read(self) -> Path:
         report = self.report
         members = living_cluster(report)
-        if report.head is None:
+        if present_generation(report) is None:
             raise Refused("the bucket has no record of a cluster")
         has_a_member = isinstance(self.last, Applied) if self.is_final else members is not None
         if not has_a_member and not report.is_trusted:

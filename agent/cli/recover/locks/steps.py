@@ -38,7 +38,7 @@ from agent.cli.recover.plan import present_state
 from agent.cli.recover.plan.accounts import NO_KEEP_ACCOUNTS, TAKE_THE_BACKUPS, AccountsPlan
 from agent.cli.recover.plan.locks import Comparison, Keep
 from agent.cli.recover.plan.points import deletes_go_on, why_not_from_here
-from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.report import RecoveryReport, present_generation
 from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.request import Request
@@ -242,10 +242,9 @@ class Locks:
                 return self
             assert self.database is not None
             assert source.stored is not None  # `procedure` stores the source first
-            assert final.report.head is not None
 
             # By `kept_from`, a later recovery from the merged snapshot knows that it is a state of this cluster.
-            like = replace(source.stored, kept_from=final.report.head.generation)
+            like = replace(source.stored, kept_from=present_generation(final.report))
             try:
                 merged = final.databases().store_merged(
                     self.database, final.database(), self.keep, like, has_every_lock=is_stopped and self.keep.locks

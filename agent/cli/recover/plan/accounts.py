@@ -12,9 +12,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from agent.cli.recover.plan.access_changes import differences, some_of
-from agent.cli.recover.plan.points import living_cluster
 from agent.cli.recover.plan.present_state import generation_of_source, seems_to_serve
-from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, living_cluster
 from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import Source
 from agent.model.etcd.accounts import Accounts

@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from agent.cli.recover.plan.agents import being_started
 from agent.cli.recover.plan.better_data import Place, given_up
-from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, living_cluster, why_none_lives
 from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 
@@ -30,7 +30,8 @@ def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport
         yield "serves", "the cluster serves"
     # Most plans stop no writes. This key is new only if the shown plan has promised a stop, and the fresh one has none.
     if plan.stops is None:
-        yield "not stopped", "no quorum answers, so writes cannot be stopped"
+        because = f"{why_none_lives(facts)}, so " if living_cluster(facts) is None else ""
+        yield "not stopped", f"{because}writes cannot be stopped"
     # The operator has named a disk to exclude, but its rescue may still work. The first warning of such a plan says so.
     if plan.idle and plan.left_out:
         yield "nothing is excluded", plan.warnings[0]

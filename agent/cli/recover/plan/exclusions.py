@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from agent.cli.recover.plan import imports, suggestions, undo
 from agent.cli.recover.plan.agents import being_started
 from agent.cli.recover.plan.forecast import describe_outlook
-from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, living_cluster, silent
 from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.unmanaged import (
     advice_in_handover,
@@ -18,7 +18,6 @@ from agent.cli.recover.plan.unmanaged import (
 from agent.decide.recovery.loss import NotProven
 from agent.model.bucket.generation import Exclusion
 from agent.model.bucket.handover import UNMANAGED
-from agent.model.etcd.cluster import Membership
 from agent.model.ids import InstanceId
 from agent.model.known import known_or
 
@@ -29,7 +28,7 @@ def plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> Re
     if facts.head is None:
         serves = "; if its records were deleted, --records writes them again" if state is Liveness.SERVES else ""
         return Refusal(f"there is no generation to recover: name a source with --from{serves}")
-    if state is Liveness.SERVES and not isinstance(facts.observed.membership, Membership):
+    if state is Liveness.SERVES and living_cluster(facts) is None:
         # A member whose disk hangs goes on naming its last leader, although no quorum answers.
         hint = "if `status` shows no quorum, check the disks there, or stop that etcd, and run this again"
         return Refusal(f"generation {facts.head.generation} may be serving ({why}): {hint}")

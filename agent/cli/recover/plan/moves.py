@@ -1,7 +1,6 @@
 """Whether a live cluster can move to another site without losing a write. Pure."""
 
-from agent.cli.recover.plan.points import living_cluster
-from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.report import RecoveryReport, living_cluster, why_none_lives
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber
 
@@ -17,7 +16,7 @@ def why_not_movable(old: RecoveryReport, generation: GenerationNumber, hold: Hol
     if hold is not None and hold.stops_generation is not None:  # another `recover` stops it, or was killed
         return f"it is {hold}"
     if members is None:
-        return "no quorum of it answers on this machine, which needs a route to its members"
+        return why_none_lives(old, "no quorum of it answers on this machine, which needs a route to its members")
     if old.has_unmanaged_members:
         return "it is in a handover: finish that first"
     if any(status.is_corrupt for status in old.answers.values()):

@@ -10,12 +10,20 @@ newest generation itself began from (`head.seed`).
 
 from collections.abc import Iterator
 
-from agent.cli.recover.plan.points import last_known_revision, living_cluster
-from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.cli.recover.plan.points import last_known_revision
+from agent.cli.recover.plan.report import (
+    Liveness,
+    RecoveryReport,
+    liveness_of,
+    living_cluster,
+    present_generation,
+    why_none_lives,
+)
 from agent.cli.recover.plan.source import Source
 from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
-from agent.model.ids import GenerationNumber
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
+from agent.model.known import known_or
 from agent.model.units import duration
 
 LARGE_BYTES = 250_000_000
@@ -28,7 +36,7 @@ def why_not_compared(facts: RecoveryReport, source: Source) -> str | None:
     In such a run the comparison would only add a warning, which must not delay the recovery.
     """
     if living_cluster(facts) is None:
-        return "no quorum answers"
+        return why_none_lives(facts)
     return "the database is large" if max(present_bytes(facts), source.size_bytes) > LARGE_BYTES else None
 
 
@@ -44,12 +52,24 @@ def seems_to_serve(facts: RecoveryReport) -> bool:
     return liveness is Liveness.SERVES or may_be_hidden
 
 
+def member_urls(facts: RecoveryReport) -> dict[InstanceId, ClientUrl]:
+    """Return the members that may be asked for the present. There are none unless the cluster serves.
+
+    A member of another cluster is left out: its locks and accounts are not those to keep.
+    """
+    if liveness_of(facts).state is not Liveness.SERVES:
+        return {}
+    known = living_cluster(facts) or known_or(facts.observed.formed, None)  # either has the cluster's ID
+    others = {name for name, status in facts.answers.items() if known and status.cluster_id != known.cluster_id}
+    return {name: url for name, url in facts.client_urls.items() if name not in others}
+
+
 def why_out_of_reach(facts: RecoveryReport) -> str | None:
     """Return why this machine can read no later state than the newest snapshot, or None if it can."""
     has_archive = facts.last_chunk is not None and bool(facts.policy.archive_interval)
     if living_cluster(facts) is not None or has_archive:
         return None
-    return "no quorum answers this machine, and the log archive is off or unreadable"
+    return f"{why_none_lives(facts, 'no quorum answers this machine')}, and the log archive is off or unreadable"
 
 
 def present_bytes(facts: RecoveryReport) -> int:
@@ -93,12 +113,12 @@ def goes_back(facts: RecoveryReport, source: Source, present_revision: int) -> b
 
     If it is not, keys must not be kept: the "present" locks could be older than the source's own.
     """
-    assert facts.head is not None
     generation = generation_of_source(source)
     # Data of unknown origin cannot be compared, so it may be older. A live cluster goes on writing, so it is soon
     # ahead of any source.
     if generation is None or living_cluster(facts) is not None:
         return True
+    assert facts.head is not None
     # If the seed stands in for the present, that present is from before the newest generation, and must not count as
     # newer for that generation's number. So only the revisions are compared.
     if seed_as_present(facts) is not None:
@@ -107,8 +127,9 @@ def goes_back(facts: RecoveryReport, source: Source, present_revision: int) -> b
 
 
 def is_behind(facts: RecoveryReport, present_revision: int) -> bool:
-    """Return whether the newest generation is known to have later writes than the present that was read."""
-    return facts.head is not None and present_revision < last_known_revision(facts, facts.head.generation)
+    """Return whether the cluster to replace is known to have later writes than the present that was read."""
+    generation = present_generation(facts)
+    return generation is not None and present_revision < last_known_revision(facts, generation)
 
 
 def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:

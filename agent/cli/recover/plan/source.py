@@ -13,7 +13,7 @@ from functools import partial
 from agent.cli.past.points import Reached
 from agent.cli.recover.plan import better_data, copies, imports, other_backups, own_data, points, suggestions
 from agent.cli.recover.plan.copies import Copy, OldSiteIs
-from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.report import RecoveryReport, living_cluster
 from agent.decide.recovery import archived_snapshot
 from agent.model.bucket.catalogue import best_snapshot, is_in_history, undone_names
 from agent.model.bucket.generation import GenerationRecord
@@ -277,7 +277,7 @@ def _as_of_terms(source: Source, facts: RecoveryReport, exclude: frozenset[str])
 
     # The cluster may have moved after the backups' time. Only the live bucket's newest record would show that.
     warnings = list(moved_warning(known_or(live.other_head, None) or facts.head))
-    if (members := points.living_cluster(facts)) is not None:
+    if (members := living_cluster(facts)) is not None:
         warnings.append(own_data.serves(members.via, lacks_records=live.lacks_records))
     warnings += other_backups.warnings(live, facts.newest_record, facts.invalid)
     warnings += imports.exclusion_warnings(facts) if facts.has_unmanaged_members else ()

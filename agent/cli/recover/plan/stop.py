@@ -10,7 +10,8 @@ And kept keys, such as locks, are copied when they can no longer change. If neit
     does not work      no               no                    quarantine/
 
 The stop's alarm needs etcd's role root, and so does a member's snapshot. If etcd refuses that login, nothing is
-stopped, and a plan is refused if it is for `--at`, or keeps anything.
+stopped, and a plan is refused if it is for `--at`, or keeps anything. With `--as-of`, nothing is stopped either while
+the agents have yet to notice a later record.
 
 The caller finds the cluster with `cluster_to_stop`, and asks `points.why_not_archived`. If that finds no reason, it
 tries the log archive itself. It then passes the result to `with_stop`.
@@ -21,8 +22,8 @@ A log archive that does not work refuses only `--at`, which advises `--from` ins
 from dataclasses import replace
 
 from agent.cli.recover.plan.locks import Keep
-from agent.cli.recover.plan.points import deletes_go_on, living_cluster
-from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.points import deletes_go_on
+from agent.cli.recover.plan.report import RecoveryReport, living_cluster, present_generation
 from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.model.etcd.cluster import Membership
 
@@ -33,7 +34,8 @@ def cluster_to_stop(plan: RecoveryPlan, facts: RecoveryReport) -> Membership | N
     A planned move stops only the old site. That site is fenced before the record is written, so a stop that failed
     here would leave the moved cluster down.
     """
-    return living_cluster(facts) if plan.initial_members and not plan.terms.old_site.is_move else None
+    replaces_a_cluster = bool(plan.initial_members) and plan.undo is not None
+    return living_cluster(facts) if replaces_a_cluster and not plan.terms.old_site.is_move else None
 
 
 def with_stop(
@@ -53,6 +55,13 @@ def with_stop(
             return Refusal(f"{needs_root(no_login)}. To restore without a stop, stop the clients, and {way}")
         warnings = (*plan.warnings, f"the writes cannot be stopped first: {no_login}")
         return replace(plan, undo=plan.undo and plan.undo.without_archive(), warnings=warnings)
+
+    # The stop's alarm makes the agents read the records. For a later one, which may be forged, they would fence their
+    # members at once. The stop would then fail, and no member would be left to read the locks and accounts from.
+    if facts.live is not None and facts.live.followed_generation > (present_generation(facts) or 0):
+        why = f"the agents would at once follow the untrusted record of generation {facts.live.followed_generation}"
+        warning = f"the writes cannot be stopped first: {why}. Stop the clients, or a lock may change hands unseen"
+        return replace(plan, warnings=(*plan.warnings, warning))
 
     # Without the log archive, the undo must go through quarantine/. If the archive is broken, so may be what the stop
     # needs, and only kept keys are worth that risk.

@@ -10,8 +10,8 @@ of `recover` that keeps a known disk or the log archive. All advice follows two 
 from collections.abc import Iterator
 
 from agent.cli.past.points import at_option
-from agent.cli.recover.plan.points import living_cluster, why_not_archived
-from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
+from agent.cli.recover.plan.points import why_not_archived
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, living_cluster, without_fresh_report
 from agent.decide.recovery.loss import NotProven
 from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.decide.recovery.loss.verdict import BlockKind

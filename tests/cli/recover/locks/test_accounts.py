@@ -15,7 +15,7 @@ from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from tests.kit.examples.cluster import TIMEOUT, A, manifest, membership, snapshot_name, status, voter
 from tests.kit.examples.locks import LOST, UNSEEN, compared
-from tests.kit.examples.points import living, seeing_too, with_archive
+from tests.kit.examples.points import living, of_another_cluster, seeing_too, with_archive
 from tests.kit.recover.desk import CERTAIN, OLDER, SURE
 from tests.kit.recover.lock_databases import MERGED, FakeLockDatabases
 from tests.kit.recover.write_stop import World, assert_undone, steps
@@ -233,6 +233,13 @@ def test_no_database_is_read_to_see_that_authentication_is_still_off():
     large = replace(LIVE, answers={A: replace(status(A, A), db_size_bytes=10**9)})
     assert restore(files, large, no_keep_locks=True) == 0
     assert files.read == []
+
+
+def test_another_cluster_does_not_show_that_authentication_is_off():
+    files = without_locks()
+    files.checks_logins = lambda _: False
+    assert restore(files, of_another_cluster()) == 0
+    assert files.record.provenance.kept_accounts
 
 
 def test_without_a_log_archive_the_plan_says_how_old_a_lost_clusters_accounts_are(capsys):
