@@ -1,6 +1,7 @@
 """A database with kept keys: real etcd restores it, and has those keys with their own revisions and leases."""
 
 import subprocess
+from base64 import b64decode
 from collections.abc import Iterator
 from contextlib import nullcontext
 from dataclasses import replace
@@ -145,6 +146,38 @@ def test_the_present_accounts_are_merged_into_older_data_or_into_none(rig: Rig, 
             merged = files.store_merged(older, now, Keep(accounts=True), source, has_every_lock=False)
     rig.restore(merged.manifest)
     assert rig.keys.call("auth/user/list")["users"] == ["app"]
+
+
+@pytest.mark.etcd
+@pytest.mark.parametrize("part", ["locks", "a prefix", "accounts"])
+def test_keeping_one_part_brings_nothing_of_another_along(rig: Rig, part: str) -> None:
+    keys, files = rig.keys, rig.databases
+    lock = keys.grant(3000)
+    keys.put({b"/lock": b"then"}, lock)
+    keys.put({b"/kept/a": b"then"})
+    keys.call("auth/user/add", name="then", password="x")
+    source = rig.take()
+
+    keys.call("lease/revoke", ID=lock)
+    keys.call("lease/grant", ID=lock, TTL=9000)  # a client may choose the ID
+    idle, of_the_prefix = keys.grant(4000), keys.grant(5000)
+    keys.put({b"/lock": b"now"}, lock)
+    keys.put({b"/kept/a": b"now"})
+    keys.put({b"/kept/leased": b"now"}, of_the_prefix)
+    keys.call("auth/user/add", name="now", password="x")
+
+    keep = Keep(part == "locks", (b"/kept/",) if part == "a prefix" else (), part == "accounts")
+    with files.of_snapshot(source) as then, files.of_member(rig.server.client_url, 0) as now:
+        # No lease is dropped afterwards, as in a database that is too large to be searched.
+        rig.restore(files.store_merged(then, now, keep, source, has_every_lock=True).manifest)
+
+    values = {key: b64decode(each["value"]) for key, each in keys.stored().items()}
+    assert values.pop(b"/lock") == (b"now" if part == "locks" else b"then")
+    assert values.pop(b"/kept/a") == (b"now" if part == "a prefix" else b"then")
+    assert values == ({} if part == "accounts" else {b"/kept/leased": b"now"})
+    ttls = {"locks": [9000, 4000, 5000], "a prefix": [3000, 0, 5000], "accounts": [3000, 0, 0]}
+    assert [rig.ttl(each) for each in (lock, idle, of_the_prefix)] == ttls[part]
+    assert keys.call("auth/user/list")["users"] == (["now", "then"] if part == "accounts" else ["then"])
 
 
 @pytest.mark.etcd

@@ -169,7 +169,7 @@ class Databases:
         """Write the merged database to `into`, and return its revision, which is above those of both inputs."""
         kept = compared.kept(keep)
         revision = kept_keys.write_copy(
-            source, present, into, kept, compared.then, compared.now, accounts=keep.accounts
+            source, present, into, kept, compared.then, compared.now, all_leases=keep.locks, accounts=keep.accounts
         )
         # Refuse only if the kept keys have taken the database over the quota. `plan.source_checks` judges a source
         # that is over it by itself. The source's free pages do not count, because they are not copied.
