@@ -13,8 +13,8 @@ import pytest
 
 from agent.bucket.snapshot_damage import DamagedSnapshot, proven_damage
 from agent.cli.past.point_replay import replay_to
-from agent.cli.recover.locks.databases import Databases
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.keeping.databases import Databases
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.cli.snapshot.verification import verify
 from agent.etcd.files import bolt
 from agent.etcd.files.btree_writer import replace_buckets
@@ -185,7 +185,7 @@ def test_damage_that_a_merge_takes_from_the_present_is_not_stored(rig: ArchiveRi
         with now.open("r+b") as file:
             replace_buckets(file, {b"lease": [((7).to_bytes(8), b"\x0a\x01x")]})  # its ID is no number
         with pytest.raises(DamagedCopy):
-            databases.store_merged(then, now, Keep(locks=True), source, has_every_lock=True)
+            databases.store_merged(then, now, KeptKeys(locks=True), source, has_every_lock=True)
     assert marks(rig) == before
 
 

@@ -12,8 +12,8 @@ import pytest
 
 from agent.archive.shipper import Shipper
 from agent.cli.past.point_replay import replay_to
-from agent.cli.recover.locks.databases import Databases
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.keeping.databases import Databases
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.cli.recover.sources import Sources
 from agent.etcd.files import bolt
 from agent.etcd.files.tail import LogTail
@@ -176,7 +176,7 @@ def import_member(rig: ArchiveRig) -> Manifest:
 def import_with_kept_keys(rig: ArchiveRig) -> Manifest:
     files, source = Databases(rig.archive, rig.etcd.snapshot), rig.take()
     with files.of_snapshot(source) as then, files.of_member(rig.server.client_url, 0) as now:
-        return files.store_merged(then, now, Keep(prefixes=(b"last",)), source, has_every_lock=True).manifest
+        return files.store_merged(then, now, KeptKeys(prefixes=(b"last",)), source, has_every_lock=True).manifest
 
 
 @pytest.mark.parametrize(

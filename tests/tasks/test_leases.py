@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.recover.locks.databases import Databases
+from agent.cli.recover.keeping.databases import Databases
 from agent.cli.recover.opened import import_manifest, store_import
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.etcd.files import bolt, keyless_leases
 from agent.etcd.files.btree_writer import write_database
 from agent.etcd.files.data_directory import database_in
@@ -111,7 +111,9 @@ def the_commands_copy(rig: ArchiveRig) -> Manifest | None:
 def the_commands_merge(rig: ArchiveRig, *, may_lack_writes: bool = True) -> Manifest:
     databases, source = Databases(rig.archive, rig.etcd.snapshot), rig.take()
     with databases.of_snapshot(source) as file:
-        return databases.store_merged(file, file, Keep(locks=True), source, has_every_lock=not may_lack_writes).manifest
+        return databases.store_merged(
+            file, file, KeptKeys(locks=True), source, has_every_lock=not may_lack_writes
+        ).manifest
 
 
 WAY = Callable[..., Manifest]

@@ -9,7 +9,7 @@ The safeguards:
 - The plan is made again from fresh facts before it is carried out, and refused if its loss or risk has grown.
 - Replacing a cluster that may be alive requires typing its name, or `--replace-living-cluster`.
 - If a quorum answers, its writes are stopped first (`write_stop`). `plan.stop` has the one exception.
-- By default, locks and etcd's accounts stay as they are while all other data goes back (`locks/`).
+- By default, locks and etcd's accounts stay as they are while all other data goes back (`keeping/`).
 - Nothing is deleted, except that `--as-of` deletes snapshots that must be forged.
 """
 
@@ -20,8 +20,9 @@ from contextlib import ExitStack
 from functools import partial
 
 from agent.cli.past.point_argument import HELP, METAVAR, Selector, is_point, point_argument, selector_argument
-from agent.cli.recover.locks.accounts import add_accounts_arguments
-from agent.cli.recover.locks.steps import add_keep_arguments, keep_of
+from agent.cli.recover.keeping.accounts import add_accounts_arguments
+from agent.cli.recover.keeping.locks import add_keep_arguments
+from agent.cli.recover.plan.keep_choice import KeepChoice
 from agent.cli.recover.request import Operator, Request
 from agent.cli.recover.sites.arguments import add_copy_arguments, check_copy_arguments
 from agent.cli.recover.source_option import KINDS, open_old_versions, open_source, source_or_point
@@ -32,6 +33,7 @@ from agent.cli.shared.settings_arguments import add_settings_arguments, load_set
 from agent.cli.shared.snapshot_names import parse_name
 from agent.cli.shared.whoami import caller
 from agent.model.bucket.sites import OLD_SITE
+from agent.model.faults import Refused
 from agent.model.ids import InstanceId
 from agent.system.signals import interrupted_by_signals
 lazy from agent.cli.recover.backup_states import chosen_in
@@ -187,20 +189,31 @@ def request_of(args: argparse.Namespace, who: str, prompt: Callable[[str], str] 
     operator = Operator(who, prompt, args.yes, args.replace_living_cluster)
     # `old-site` names no instance: `TwoSites.old_bucket` handles it.
     exclude = tuple(InstanceId(name) for name in dict.fromkeys(args.exclude) if name != OLD_SITE)
-    return Request(
+    request = Request(
         operator=operator,
         source=args.source,
         at=args.at,
         has_other_backups=bool(args.as_of or args.from_copy),
         exclude=exclude,
-        keep=keep_of(args),
-        no_keep_locks=args.no_keep_locks,
-        keep_accounts=args.keep_accounts,
+        locks=args.locks,
+        accounts=args.accounts,
+        prefixes=tuple(dict.fromkeys(args.keep)),
         as_of=args.as_of is not None,
         why=args.why,
         dry_run=args.dry_run,
         as_json=args.json,
     )
+    _require_data_to_keep_in(request)
+    return request
+
+
+def _require_data_to_keep_in(request: Request) -> None:
+    """Raise Refused if a flag asks to keep something, and the command has no data to merge it into."""
+    # A survivor, which is also the default, has the newest data. An empty source has no database to merge keys into.
+    if request.keep and (request.leaves_it_to_the_agents or request.source == "empty"):
+        raise Refused("--keep-locks and --keep need older data: name it with --at, or with --from and a backup")
+    if request.accounts is KeepChoice.KEEP and request.leaves_it_to_the_agents:
+        raise Refused("--keep-accounts needs other data: name it with --at or --from")
 
 
 def recover_with(

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from agent.cli.past.point_replay import ReplayedPoint, replay_with
 from agent.cli.recover.as_of import read_report_as_of
-from agent.cli.recover.locks.databases import Databases
+from agent.cli.recover.keeping.databases import Databases
 from agent.cli.recover.plan.report import Elsewhere, RecoveryReport
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.source_checks import Access

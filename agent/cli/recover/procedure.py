@@ -31,9 +31,11 @@ from agent.cli.recover import as_of
 from agent.cli.recover.confirmation import Declined, confirm
 from agent.cli.recover.evidence import evidence_lines
 from agent.cli.recover.fencing.step import Settled, settle
-from agent.cli.recover.locks.accounts import AccountKeeper
-from agent.cli.recover.locks.present import Present
-from agent.cli.recover.locks.steps import LockReader, Locks
+from agent.cli.recover.keeping.accounts import AccountReader
+from agent.cli.recover.keeping.kept import Kept
+from agent.cli.recover.keeping.locks import LockReader, LocksPlan
+from agent.cli.recover.keeping.present import Present
+from agent.cli.recover.keeping.steps import Keeper, Prepared
 from agent.cli.recover.machine import ThisMachine
 from agent.cli.recover.opened import OpenedSource
 from agent.cli.recover.output import (
@@ -46,11 +48,12 @@ from agent.cli.recover.output import (
     show,
 )
 from agent.cli.recover.plan import stop, successors
-from agent.cli.recover.plan.accounts import TAKE_THE_BACKUPS
+from agent.cli.recover.plan.accounts import TAKE_THE_BACKUPS, AccountsPlan
 from agent.cli.recover.plan.agents import advice_on_excluded, reachable_agents
 from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.concerns import concerns_of
 from agent.cli.recover.plan.copies import describe_state
+from agent.cli.recover.plan.keep_choice import KeepChoice
 from agent.cli.recover.plan.points import why_not_archived
 from agent.cli.recover.plan.present_state import seems_to_serve
 from agent.cli.recover.plan.records.without_quorum import lacks_records
@@ -123,21 +126,30 @@ class _Draft:
 
     report: RecoveryReport
     plan: RecoveryPlan
-    locks: Locks = field(default_factory=Locks)  # how the source's locks differ from the present ones; the kept keys
+    keeper: Keeper | None = None  # None: the agents choose the data
+    prepared: Prepared = field(default_factory=Prepared)  # what is kept, and the copy of the source once one is stored
     no_archive: str | None = None
     """Why a write stop cannot use the log archive, or None if it can. The second plan inherits it."""
     no_login: str | None = None  # why etcd refuses the login that a write stop needs; inherited too
 
-    def keeping(self, locks: Locks) -> _Draft:
+    @property
+    def kept(self) -> Kept:
+        return self.prepared.kept
+
+    def keeping(self, locks: LocksPlan) -> _Draft:
         """Return the draft with these kept keys, and with a write stop if the plan needs one.
 
         Raise Refused if the plan needs a stop that cannot be made.
-        Call this only on a draft whose plan has no lines on locks yet. Otherwise they would appear twice.
+        Call this only on a draft whose plan has no lines on what is kept yet. Otherwise they would appear twice.
         """
-        plan = stop.with_stop(self.plan, self.report, locks.no_archive or self.no_archive, locks.keep, self.no_login)
+        kept = replace(self.kept, locks=locks)
+        no_archive = (None if self.keeper is None else self.keeper.why_no_archive(kept)) or self.no_archive
+        plan = stop.with_stop(
+            self.plan, self.report, no_archive, locks.keep, self.no_login, keeps_accounts=kept.accounts.are_kept
+        )
         if isinstance(plan, Refusal):
             raise Refused(plan.why)
-        return replace(self, plan=locks.in_plan(plan, self.report), locks=locks)
+        return replace(self, plan=kept.in_plan(plan, self.report), prepared=replace(self.prepared, kept=kept))
 
 
 class _Run:
@@ -182,18 +194,21 @@ class _Run:
         # A source that cannot be read must be refused for that, and not because its locks are unknown.
         if opened is not None and isinstance(self._backup.users, Unknown):
             self._check_successors(draft)
-        locks = Locks() if opened is None or plan.stop_first else self._what_stays(draft.report, opened)
-        successor_warnings = self._check_successors(replace(draft, locks=locks))
+        if opened is not None:
+            keeper = self._keeper(draft.report, opened)
+            kept = Kept() if plan.stop_first else self._what_is_kept(keeper, opened.source)
+            draft = replace(draft, keeper=keeper, prepared=Prepared(kept))
+        successor_warnings = self._check_successors(draft)
 
         # The last warnings say what the operator must still do: end the holds, and deal with the excluded instances.
         left_to_do = () if plan.stop_first else (*self._holds(draft), *self._advice_on_excluded(draft))
         plan = replace(plan, warnings=(*successor_warnings, *plan.warnings, *left_to_do))
         members = stop.cluster_to_stop(plan, draft.report)
         no_login = None if members is None else self.here.stopper(self.request.operator.name).try_login(members)
-        return _Draft(draft.report, plan, locks, self._try_archive(draft), no_login)
+        return replace(draft, plan=plan, no_archive=self._try_archive(draft), no_login=no_login)
 
-    def _what_stays(self, report: RecoveryReport, opened: OpenedSource) -> Locks:
-        """Compare the source's locks and accounts with the present ones, and return what is kept. Raise Refused."""
+    def _keeper(self, report: RecoveryReport, opened: OpenedSource) -> Keeper:
+        """Return the means to read the present and the source. Nothing is read yet."""
         here = self.here
         source = opened.source
         databases = cache(here.databases)
@@ -210,18 +225,28 @@ class _Run:
                 raise Refused("the file does not fit into TMPDIR")
             return here.cleanup.enter_context(databases().of_snapshot(source.stored))
 
+        return Keeper(present, source_database)
+
+    def _what_is_kept(self, keeper: Keeper, source: Source) -> Kept:
+        """Compare the source's locks and accounts with the present ones, and return what is kept. Raise Refused."""
+        present = keeper.present
+        report = present.report
+
         # No lock goes back if the source is empty. Another site brings its own locks.
-        locks = Locks()
+        locks = LocksPlan()
         if not (source.is_empty or source.is_of_another_site):
-            locks = LockReader(self.request, source, source_database, present).read()
+            locks = LockReader(self.request, source, keeper.source_database, present).read()
+
+        # Without a record and without a member that answers, there are no present accounts.
+        accounts = AccountsPlan()
         if report.head is not None or report.answers:
-            keeper = AccountKeeper(self.request, source, source_database, present, self._access.logs_in)
-            locks = keeper.added_to(locks, self._backup)
+            reader = AccountReader(self.request, source, keeper.source_database, present, self._access.logs_in)
+            accounts = reader.read(self._backup)
 
         # A cluster that goes on is read again for the record. Until then, the file would only take its disk space.
         if seems_to_serve(report):
             present.close()
-        return locks
+        return Kept(locks, accounts)
 
     def _try_archive(self, draft: _Draft) -> str | None:
         """Return why a stop cannot use the log archive, or None.
@@ -249,9 +274,9 @@ class _Run:
         with `--yes`, with `--dry-run` and at a prompt. Only at a prompt is the operator asked about the proposal.
         """
         request = self.request
-        by_flags = draft.locks
+        by_flags = draft.kept.locks
         prompt = None if request.operator.yes or request.dry_run else request.operator.prompt
-        locks = by_flags if request.no_keep_locks else by_flags.by_default()
+        locks = by_flags if request.locks is KeepChoice.GO_BACK else by_flags.by_default()
         show(request, plan_lines(draft.keeping(locks).plan))
         if prompt is not None:
             locks = locks.chosen(by_flags, prompt, partial(show, request))
@@ -265,7 +290,7 @@ class _Run:
         bumps = False if source is None or source.stored is None else self.bumps
         report = self.here.with_answers(self.here.read_report(self.past), self.request.exclude)
         fresh = self._plan(report, source, bumps, "things changed meanwhile: ")
-        fresh = replace(fresh, no_archive=shown.no_archive, no_login=shown.no_login).keeping(shown.locks)
+        fresh = replace(shown, report=fresh.report, plan=fresh.plan).keeping(shown.kept.locks)
 
         # The fresh plan is not printed, so print its new warnings about the initial members' start.
         successor_warnings = self._check_successors(fresh)
@@ -307,9 +332,9 @@ class _Run:
 
         # The agents must be able to log in with the accounts that the next generation will really have. Unknown
         # users also show that the source was not checked for damage, so they stay.
-        if (kept := draft.locks.accounts.kept) is not None and not isinstance(backup.users, Unknown):
+        if (kept := draft.kept.accounts.kept) is not None and not isinstance(backup.users, Unknown):
             backup = replace(backup, users=tuple(kept.users) if kept.enabled else None, accounts=kept)
-        access = replace(self._access, replaced=draft.locks.accounts.present)
+        access = replace(self._access, replaced=draft.kept.accounts.present)
 
         # If the operator's AWS credentials expire midway, a cluster that this command has stopped stays stopped. Other
         # plans skip that check, so that it does not delay the recovery from a disaster.
@@ -345,31 +370,49 @@ class _Run:
         The draft stays as it is if the agents choose the data, or if `--from empty` does without a snapshot.
         """
         opened = self.opened
-        plan = draft.plan
-        locks = draft.locks
-        if opened is None:
+        keeper = draft.keeper
+        if opened is None or keeper is None:
             return draft
 
+        source = self._store_source(opened, draft)
+
+        # With a write stop, `writes.write_record` merges later, once the cluster takes no more writes.
+        prepared = draft.prepared
+        if draft.plan.stops is None:
+            prepared = self._merge_without_a_stop(keeper, prepared, source)
+
+        # `_store_source` has dropped the leases without keys from a file on this machine, and a merge sees to its own.
+        is_only_in_the_bucket = opened.database is None and not source.is_empty
+        if is_only_in_the_bucket and prepared.copy is None and not prepared.kept.needs_a_merge:
+            prepared = keeper.copy_without_keyless_leases(prepared, source)
+        return replace(draft, plan=replace(draft.plan, source=source), prepared=prepared)
+
+    def _store_source(self, opened: OpenedSource, draft: _Draft) -> Source:
+        """Upload and verify the source, if the plan needs a snapshot. Return the source with that snapshot."""
         # Only a planned move is known to lose no write, and so no lock.
-        if opened.database is not None and not plan.terms.old_site.is_move:
+        if opened.database is not None and not draft.plan.terms.old_site.is_move:
             self.here.drop_keyless_leases(opened.database)
-        source = opened.source
-        if (plan.needs_snapshot or locks.keep) and (manifest := opened.store()) is not None:
-            source = replace(source, stored=opened.verify(self.here.clients.store, manifest))
-        elif locks.keep:
+
+        if not draft.plan.needs_snapshot and not draft.kept.is_anything:
+            return opened.source
+        if (manifest := opened.store()) is not None:
+            return replace(opened.source, stored=opened.verify(self.here.clients.store, manifest))
+
+        # S3 has refused the snapshot of `--from empty`. That source can do without one, unless it keeps the accounts.
+        if draft.kept.is_anything:
             raise Refused(f"etcd's last users and roles cannot be kept without a snapshot. {TAKE_THE_BACKUPS}")
+        return opened.source
 
-        # What is kept is merged into the source. With a write stop, `writes.write_record` does that later, once the
-        # cluster takes no more writes.
-        if plan.stops is None and (locks.keep or locks.expected_accounts):
-            locks = locks.stored(source, self.here.read_report(self.past).last_chunk)
-            if locks.keep != draft.locks.keep:  # the merge has failed, and a lost cluster is recovered without it
-                show(self.request, (f"  ! {line}" for line in locks.warnings()))
+    def _merge_without_a_stop(self, keeper: Keeper, prepared: Prepared, source: Source) -> Prepared:
+        """Merge what is kept, as it is by now. Raise Refused, also if the accounts have changed against the plan."""
+        if not prepared.kept.is_anything and prepared.expected_accounts is None:
+            return prepared
 
-        # A source that is only in the bucket needs a copy without those leases, unless the merge makes one.
-        if opened.database is None and not source.is_empty and not locks.needs_a_merge and locks.merged is None:
-            locks = locks.with_copy(self.here.databases, source)
-        return replace(draft, plan=replace(plan, source=source), locks=locks)
+        merged = keeper.merge(prepared, source, self.here.read_report(self.past).last_chunk, is_stopped=False)
+        locks = merged.kept.locks
+        if locks.keep != prepared.kept.locks.keep:  # the merge has failed, and a lost cluster is recovered without it
+            show(self.request, (f"  ! {line}" for line in locks.warnings()))
+        return merged
 
     def only_save(self, draft: _Draft) -> int:
         """Store the source, and write no record. The exit code is a failure, because nothing is recovered yet."""
@@ -429,12 +472,13 @@ class _Run:
 
     def _write_record(self, draft: _Draft, source: Source, record: GenerationRecord) -> tuple[str, ...]:
         """Carry out step 4, and clear an untrusted bucket around it. Return notes, such as how to undo it."""
+        assert draft.keeper is not None
         bucket = self.here.clients.bucket
         report = draft.report
         who = self.request.operator.name
         if self.past is not None:
             as_of.clear_before_the_record(bucket, report, draft.plan, who)
-        notes = write_record(self.here.stopper(who), report, draft.plan, source, draft.locks, record)
+        notes = write_record(self.here.stopper(who), report, draft.plan, source, draft.keeper, draft.prepared, record)
         if self.past is not None:
             notes += as_of.clear_after_the_record(bucket, report, draft.plan, who)
         return notes

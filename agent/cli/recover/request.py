@@ -1,9 +1,10 @@
 """What the operator asks of `recover`."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.plan.keep_choice import KeepChoice
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.model.bucket.log_archive import Point
 from agent.model.ids import InstanceId
 
@@ -27,13 +28,23 @@ class Request:
     at: Point | None = None
     has_other_backups: bool = False  # `--as-of` or `--from-copy` names the backups, in which `--from` and `--at` choose
     exclude: tuple[InstanceId, ...] = ()
-    keep: Keep = field(default_factory=Keep)
-    no_keep_locks: bool = False  # the locks go back with the other keys, although the plan would propose to keep them
-    keep_accounts: bool | None = None  # None: neither `--keep-accounts` nor `--no-keep-accounts` is given
+    locks: KeepChoice = KeepChoice.DEFAULT
+    accounts: KeepChoice = KeepChoice.DEFAULT
+    prefixes: tuple[bytes, ...] = ()  # `--keep`
     as_of: bool = False  # `--as-of`, of the bucket or of its copy
     why: str = ""
     dry_run: bool = False
     as_json: bool = False
+
+    @property
+    def keep(self) -> KeptKeys:
+        """The keys that the flags name. The plan may propose to keep the locks too."""
+        return KeptKeys(self.locks is KeepChoice.KEEP, self.prefixes)
+
+    @property
+    def asks_to_keep(self) -> bool:
+        """Whether a flag asks to keep any key, or the accounts."""
+        return bool(self.keep) or self.accounts is KeepChoice.KEEP
 
     @property
     def leaves_it_to_the_agents(self) -> bool:

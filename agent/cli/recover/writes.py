@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from agent.bucket.client import S3Bucket, exclusion_key
-from agent.cli.recover.locks.steps import Locks
+from agent.cli.recover.keeping.steps import Keeper, Prepared
 from agent.cli.recover.plan.points import DELETES_GO_ON
 from agent.cli.recover.plan.report import RecoveryReport, liveness_of, present_generation
 from agent.cli.recover.plan.result import RecoveryPlan
@@ -38,21 +38,22 @@ def write_record(
     report: RecoveryReport,
     plan: RecoveryPlan,
     source: Source,
-    locks: Locks,
+    keeper: Keeper,
+    prepared: Prepared,
     record: GenerationRecord,
 ) -> tuple[str, ...]:
     """Write the record, after stopping the cluster if the plan says so. Return notes, such as how to undo it.
 
-    `locks` has the keys that keep their present values. They are merged into a copy of the source snapshot, and
-    `in_record` makes the record name that copy instead. If no keys are kept, it leaves the record as it is.
+    `prepared` says what is kept. That is merged into a copy of the source snapshot, and `in_record` makes the record
+    name that copy instead. Without a copy, it leaves the record as it is.
     """
     bucket = stopper.holds
 
     # `plan.stops` is the member list of the cluster whose writes are stopped first. Without a stop, the caller has
-    # already merged the kept keys.
+    # already merged what is kept.
     if plan.stops is None:
         way_back = Provenance() if plan.undo is None else plan.undo.for_record(record.created_at)
-        record = _noting(locks.in_record(record), way_back)
+        record = _noting(prepared.in_record(record), way_back)
         _require_stored_source(bucket, record)
         if not bucket.create_generation(record):
             raise written_first(record)
@@ -69,27 +70,27 @@ def write_record(
     # `history` dates the outage by this time.
     record = _noting(record, Provenance(stopped_at=stopper.clock.wall()))
 
-    # With a stop, the kept keys are merged only once the cluster's last state is known. The stopper calls `prepare` for
+    # With a stop, what is kept is merged only once the cluster's last state is known. The stopper calls `prepare` for
     # that merge, and then `with_kept` for the record to write.
-    def with_kept(stopped: Stopped, kept: Locks) -> GenerationRecord:
+    def with_kept(stopped: Stopped, merged: Prepared) -> GenerationRecord:
         way_back = Provenance(undo=stopped.end_option + flags) if plan.archives else without_archive
-        completed = _noting(kept.in_record(record), way_back)
+        completed = _noting(merged.in_record(record), way_back)
         _require_stored_source(bucket, completed)
         return replace(completed, created_at=stopped.earliest_record(stopper.clock.wall()))
 
-    prepare = partial(locks.stored, source, is_stopped=True)
-    stopped, kept = stopper.stop_and_write(
+    prepare = partial(keeper.merge, prepared, source, is_stopped=True)
+    stopped, merged = stopper.stop_and_write(
         generation,
         plan.stops,
         prepare,
         with_kept,
         archives=plan.archives,
         is_point=source.needs_archive,
-        is_outdated=Locks.is_outdated,
+        is_outdated=keeper.is_outdated,
         untrusted_record=0 if report.live is None else report.live.newest_record,
     )
 
-    _require_source_in_time(bucket, kept.in_record(record))
+    _require_source_in_time(bucket, merged.in_record(record))
     # If the stop has archived the last write, the undo is a `recover --at` to that write.
     notes = (by_archive(stopped.end_option + flags),) if plan.archives else plan.undo.notes(record.created_at)
     return (*notes, f"it kept its quorum, and such a cluster {DELETES_GO_ON}") if stopped.takes_deletes else notes

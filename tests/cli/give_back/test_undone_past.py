@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.give_back.undone_past import last_revisions
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.model.bucket.generation import Cause
 from agent.model.bucket.snapshot import Imported, ImportKind, Manifest, SnapshotName
 from agent.model.etcd.members import LogEnd
@@ -31,7 +31,7 @@ def from_(number: int, source: Manifest | str) -> Recovery:
 
 def with_kept_locks(source: Manifest | None = None) -> Recovery:
     """Return generation 2, from this snapshot, or else from revision 820 of generation 1."""
-    files, keep = FakeLockDatabases(), Keep(locks=True)
+    files, keep = FakeLockDatabases(), KeptKeys(locks=True)
     if source is None:
         assert files.at(keep=keep) == 0
         return Recovery(files.record)

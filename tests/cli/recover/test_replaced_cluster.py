@@ -6,7 +6,8 @@ import pytest
 
 from agent.cli.recover.plan.agents import advice_on_excluded
 from agent.cli.recover.plan.choice import plan_recovery
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.plan.keep_choice import KeepChoice
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.cli.recover.plan.report import AgentCondition, RecoveryReport, living_cluster
 from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import Source
@@ -101,7 +102,7 @@ def test_one_agent_that_is_down_or_older_is_relied_on_for_nothing(state: AgentSt
     plan = plan_recovery(report, Source.of_point(POINT), (), None)
     assert not isinstance(plan, Refusal)
 
-    warnings = "\n".join(with_stop(plan, report, None, Keep()).warnings)
+    warnings = "\n".join(with_stop(plan, report, None, KeptKeys()).warnings)
     assert f"on {C}, {said}" in warnings
     assert f"the agents of {C} are not known to stop their members" in warnings
     assert advice_on_excluded(report, (B, C))[0].startswith(f"stop or terminate {C}: ")
@@ -130,7 +131,7 @@ def test_an_agent_without_a_view_shows_no_failing_rescue(state: AgentState) -> N
 @pytest.mark.parametrize("source", ["latest", "empty", FILE_IN_S3])
 def test_a_dry_run_says_that_authentication_goes_off(source: str, capsys: pytest.CaptureFixture[str]) -> None:
     desk = Desk([ALIVE]).with_a_file(b"".join(empty_snapshot()))
-    flags = {"dry_run": True, "keep_accounts": False, "no_keep_locks": True}
+    flags = {"dry_run": True, "accounts": KeepChoice.GO_BACK, "locks": KeepChoice.GO_BACK}
     assert desk.recover(source=source, databases=lambda: FakeLockDatabases(accounts_now=GUARDED), **flags) == 0
     assert "! AUTHENTICATION GOES OFF: it is on in the old cluster" in capsys.readouterr().out
 

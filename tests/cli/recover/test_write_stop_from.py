@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import pytest
 
+from agent.cli.recover.plan.keep_choice import KeepChoice
 from agent.cli.recover.request import Operator
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
@@ -55,7 +56,7 @@ def test_a_plan_without_a_stop_says_why_and_gets_none_later(capsys: Capture) -> 
 @pytest.mark.parametrize(("cause", "stops"), [(UnknownReason.OURS, True), (UnknownReason.MALFORMED, False)])
 def test_a_failed_replay_rules_the_stop_out_unless_this_machine_is_at_fault(cause: UnknownReason, stops: bool) -> None:
     files = FakeLockDatabases(fails="bucket", fails_as=cause)
-    assert files.from_snapshot(living(), CERTAIN, no_keep_locks=True) == 0
+    assert files.from_snapshot(living(), CERTAIN, locks=KeepChoice.GO_BACK) == 0
     assert ("hold" in files.world.steps) is stops
 
 
@@ -95,7 +96,7 @@ def test_a_confirmed_stop_that_fails_writes_no_record_and_names_a_way(mishap: Ca
     assert any("`--no-keep-accounts`, which may give revoked rights back" in line for line in world.said)
 
     as_advised = replace(living(), policy=replace(living().policy, archive_interval=timedelta(0)))
-    assert FakeLockDatabases(world).from_snapshot(as_advised, CERTAIN, no_keep_locks=True) == 0
+    assert FakeLockDatabases(world).from_snapshot(as_advised, CERTAIN, locks=KeepChoice.GO_BACK) == 0
     assert world.is_replaced
 
 
@@ -128,14 +129,14 @@ def test_without_the_role_root_a_plan_that_keeps_locks_is_refused(report, dry_ru
         files.from_snapshot(report, CERTAIN, dry_run=dry_run)
     assert steps(files.world) == []
 
-    assert files.from_snapshot(report, CERTAIN, no_keep_locks=True) == 0
+    assert files.from_snapshot(report, CERTAIN, locks=KeepChoice.GO_BACK) == 0
     assert steps(files.world) == ["record"]
 
 
 def test_without_the_role_root_a_point_is_refused_before_its_upload() -> None:
     files = FakeLockDatabases(World(login_error=NO_ROOT))
     with pytest.raises(Refused, match=r"permission denied.*`snapshot take --at 820`"):
-        files.at(no_keep_locks=True)
+        files.at(locks=KeepChoice.GO_BACK)
     assert steps(files.world) == []
 
 

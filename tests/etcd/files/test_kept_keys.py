@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from agent.cli.recover.locks.databases import Databases
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.keeping.databases import Databases
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.etcd.files import bolt
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.btree_writer import write_database
@@ -39,7 +39,7 @@ class Rig(ArchiveRig):
     def databases(self) -> Databases:
         return Databases(self.archive, self.etcd.snapshot)
 
-    def merged(self, source: Manifest, keep: Keep) -> Manifest:
+    def merged(self, source: Manifest, keep: KeptKeys) -> Manifest:
         files = self.databases
         with files.of_snapshot(source) as then, files.of_bucket(GENERATION, self.ship()) as now:
             merged = files.store_merged(then, now, keep, source, has_every_lock=True)
@@ -96,7 +96,7 @@ def test_locks_stay_exactly_as_they_are_and_all_else_goes_back(rig: Rig, bump: i
     now = keys.stored()
     rig.etcd.raise_alarm(rig.server.client_url, STOP_ALARM)
 
-    merged = rig.merged(source, Keep(locks=True))
+    merged = rig.merged(source, KeptKeys(locks=True))
     assert (merged.name.generation, merged.name.revision) == (IMPORTED_GENERATION, revision + 1)
     assert rig.left_in_scratch == []
     rig.restore(merged, bump)
@@ -127,7 +127,7 @@ def test_a_prefix_is_kept_in_a_source_that_has_used_the_same_revisions(rig: Rig)
     kept, files = keys.stored()[b"/kept/1"], rig.databases
     assert kept["mod_revision"] == other["mod_revision"]
     with files.of_snapshot(source) as then, files.of_member(rig.server.client_url, 0) as now:
-        merged = files.store_merged(then, now, Keep(prefixes=(b"/kept/",)), source, has_every_lock=False).manifest
+        merged = files.store_merged(then, now, KeptKeys(prefixes=(b"/kept/",)), source, has_every_lock=False).manifest
     rig.restore(merged)
     assert keys.stored() == {b"/other/1": other, b"/kept/1": kept}
 
@@ -143,7 +143,7 @@ def test_the_present_accounts_are_merged_into_older_data_or_into_none(rig: Rig, 
     with files.of_snapshot(source) as then, files.of_member(rig.server.client_url, 0) as now:
         assert files.accounts(then).revision < files.accounts(now).revision
         with files.of_nothing() if is_empty else nullcontext(then) as older:
-            merged = files.store_merged(older, now, Keep(accounts=True), source, has_every_lock=False)
+            merged = files.store_merged(older, now, KeptKeys(), source, accounts=True, has_every_lock=False)
     rig.restore(merged.manifest)
     assert rig.keys.call("auth/user/list")["users"] == ["app"]
 
@@ -166,10 +166,11 @@ def test_keeping_one_part_brings_nothing_of_another_along(rig: Rig, part: str) -
     keys.put({b"/kept/leased": b"now"}, of_the_prefix)
     keys.call("auth/user/add", name="now", password="x")
 
-    keep = Keep(part == "locks", (b"/kept/",) if part == "a prefix" else (), part == "accounts")
+    keep = KeptKeys(part == "locks", (b"/kept/",) if part == "a prefix" else ())
     with files.of_snapshot(source) as then, files.of_member(rig.server.client_url, 0) as now:
         # No lease is dropped afterwards, as in a database that is too large to be searched.
-        rig.restore(files.store_merged(then, now, keep, source, has_every_lock=True).manifest)
+        merged = files.store_merged(then, now, keep, source, accounts=part == "accounts", has_every_lock=True)
+    rig.restore(merged.manifest)
 
     values = {key: b64decode(each["value"]) for key, each in keys.stored().items()}
     assert values.pop(b"/lock") == (b"now" if part == "locks" else b"then")
@@ -186,12 +187,12 @@ def test_kept_keys_must_not_fill_the_quota(rig: Rig) -> None:
     rig.keys.put({b"/kept/large": b"x" * 1_000_000})
     rig.archive = replace(rig.archive, policy=replace(rig.archive.policy, quota_bytes=500_000))
     with pytest.raises(Refused, match="quota_backend_bytes"):
-        rig.merged(source, Keep(prefixes=(b"/kept/",)))
+        rig.merged(source, KeptKeys(prefixes=(b"/kept/",)))
     assert len(rig.store.listed()) == 1
-    files, keep = rig.databases, Keep(prefixes=(b"/kept/",))
+    files, keep = rig.databases, KeptKeys(prefixes=(b"/kept/",))
     with files.of_name(source.name) as then, files.of_member(rig.server.client_url, 0) as now:
         compared = files.compare(then, now, keep)
-        files.check_merge(then, now, compared, Keep(locks=True))
+        files.check_merge(then, now, compared, KeptKeys(locks=True))
         with pytest.raises(Refused, match="quota_backend_bytes"):
             files.check_merge(then, now, compared, keep)
 

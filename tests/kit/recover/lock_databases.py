@@ -6,8 +6,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from agent.cli.recover.locks.databases import Merged
-from agent.cli.recover.plan.locks import Comparison, Keep
+from agent.cli.recover.keeping.databases import SourceCopy
+from agent.cli.recover.plan.keep_choice import KeepChoice
+from agent.cli.recover.plan.locks import Comparison, KeptKeys
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator
 from agent.model.bucket.generation import GenerationRecord
@@ -25,6 +26,12 @@ from tests.kit.recover.write_stop import World, recover_living
 MERGED = replace(manifest(snapshot_name(901, generation=0)), sha256="ab" * 32)
 
 
+def flags_for(keep: KeptKeys | None) -> dict[str, Any]:
+    """Return the fields of a request that names these keys."""
+    keep = keep or KeptKeys()
+    return {"locks": KeepChoice.KEEP if keep.locks else KeepChoice.DEFAULT, "prefixes": keep.prefixes}
+
+
 @dataclass
 class FakeLockDatabases:
     """`LockDatabases`. A file's name is the index of its last entry."""
@@ -35,11 +42,12 @@ class FakeLockDatabases:
     fails: str = ""
     fails_as: UnknownReason = UnknownReason.OURS
     while_merging: Callable[[World], object] = lambda _: None
-    merged: list[tuple[Keep, int]] = field(default_factory=list)
+    merged: list[tuple[KeptKeys, int]] = field(default_factory=list)
     releases: int = 0  # during so many merges, a kept key is deleted
     read: list[str] = field(default_factory=list)
     has_keyless_leases: bool = False  # in a stored snapshot
     drops_leases: bool = False  # the last merge or copy did
+    took_accounts: bool = False  # the last merge did
     accounts_now: Accounts = field(default_factory=Accounts)
 
     def of_snapshot(self, manifest: Manifest) -> AbstractContextManager[Path]:
@@ -81,25 +89,28 @@ class FakeLockDatabases:
     def require_room_to_merge(self, source: Path) -> None:
         self._unless("room", source)
 
-    def compare(self, source: Path, present: Path, keep: Keep) -> Comparison:
+    def compare(self, source: Path, present: Path, keep: KeptKeys) -> Comparison:
         return self.found
 
     def has_all(self, database: Path, keys: Collection[bytes]) -> bool:
         assert int(database.name) > self.merged[-1][1]
         return len(self.merged) > self.releases
 
-    def check_merge(self, source: Path, present: Path, compared: Comparison, keep: Keep) -> None:
+    def check_merge(self, source: Path, present: Path, compared: Comparison, keep: KeptKeys) -> None:
         self._unless("room", source)
 
-    def store_merged(self, source: Path, present: Path, keep: Keep, like: Manifest, *, has_every_lock: bool) -> Merged:
+    def store_merged(
+        self, source: Path, present: Path, keep: KeptKeys, like: Manifest, *, accounts: bool, has_every_lock: bool
+    ) -> SourceCopy:
         self.drops_leases = not has_every_lock
         assert like.kept_from == 1
         self.world.steps.append("merge")
-        accounts = self.accounts_now if keep.accounts else None
+        self.took_accounts = accounts
+        merged_accounts = self.accounts_now if accounts else None
         self.while_merging(self.world)
         self.merged.append((keep, int(present.name)))
         self.world.aws.put(MERGED)
-        return Merged(MERGED, self.found.held(keep), accounts)
+        return SourceCopy(MERGED, self.found.held(keep), merged_accounts)
 
     def store_without_keyless_leases(self, source: Manifest) -> Manifest | None:
         if not self.has_keyless_leases:
@@ -112,19 +123,19 @@ class FakeLockDatabases:
     def checks_logins(self, url: str) -> bool:
         return self.accounts_now.enabled
 
-    def at(self, *looks: RecoveryReport, keep: Keep | None = None, **more: Any) -> int:
+    def at(self, *looks: RecoveryReport, keep: KeptKeys | None = None, **more: Any) -> int:
         more["checks_logins"] = self.checks_logins
-        return recover_living(self.world, *looks, databases=lambda: self, keep=keep or Keep(), **more)
+        return recover_living(self.world, *looks, databases=lambda: self, **flags_for(keep) | more)
 
     def from_snapshot(
-        self, report: RecoveryReport, operator: Operator, keep: Keep | None = None, of=OLDER, **more: Any
+        self, report: RecoveryReport, operator: Operator, keep: KeptKeys | None = None, of=OLDER, **more: Any
     ) -> int:
         aws = self.world.aws
         if of.manifest_key not in aws.sim.objects:
             aws.put(manifest(of))
-        request = {"source": str(of), "stopper": self.world.stopper, "databases": lambda: self, "keep": keep or Keep()}
+        request = {"source": str(of), "stopper": self.world.stopper, "databases": lambda: self}
         return Desk([replace(report, listed=(*report.listed, a_snapshot(of)))], aws).recover(
-            operator, checks_logins=self.checks_logins, **request, **more
+            operator, checks_logins=self.checks_logins, **request, **flags_for(keep) | more
         )
 
     @property

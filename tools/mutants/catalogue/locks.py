@@ -2,7 +2,7 @@
 
 from tools.mutants.mutant import Mutant, never, replaces, returns, skips
 
-COMMAND = "tests/cli/recover/locks/test_steps.py"
+COMMAND = "tests/cli/recover/keeping/test_steps.py"
 LEASES = "tests/tasks/test_leases.py::test_only_the_leases_with_keys_are_restored"
 
 MUTANTS = (
@@ -16,8 +16,8 @@ MUTANTS = (
         "a-prompt-brings-locks-back",
         "An operator who accepts the default gets the former primary back.",
         COMMAND,
-        returns("Locks.by_default", "self"),
-        returns("Locks.require_same_holders", "None"),
+        returns("LocksPlan.by_default", "self"),
+        returns("LocksPlan.require_same_holders", "None"),
     ),
     Mutant(
         "the-kept-keys-may-be-outdated",
@@ -30,7 +30,7 @@ MUTANTS = (
         "a-lock-released-during-the-merge-returns",
         "A single voter's lock passes to a waiter while the keys are merged, and its former holder gets it back.",
         COMMAND,
-        returns("Locks.is_outdated", "False"),
+        returns("Keeper.is_outdated", "False"),
     ),
     Mutant(
         "locks-are-kept-from-before-the-source",
@@ -65,25 +65,25 @@ MUTANTS = (
     Mutant(
         "a-restore-gives-rights-back",
         "A role that was revoked after a leak returns with the older data.",
-        "tests/cli/recover/locks/test_accounts.py",
-        returns("AccountKeeper.added_to", "locks"),
+        "tests/cli/recover/keeping/test_accounts.py",
+        returns("AccountReader.read", "AccountsPlan()"),
     ),
     Mutant(
         "a-right-that-is-revoked-during-the-stop-returns",
         "The accounts were equal in the plan, and are not read again once the writes have stopped.",
-        "tests/cli/recover/locks/test_accounts.py",
-        returns("Locks._have_accounts_changed", "False"),
+        "tests/cli/recover/keeping/test_accounts.py",
+        returns("Keeper._have_accounts_changed", "False"),
     ),
     Mutant(
         "auth-enable-during-the-stop-is-undone",
         "Authentication was off in the plan, and the members are not asked again.",
-        "tests/cli/recover/locks/test_accounts.py",
-        replaces("Locks._have_accounts_changed", "final.has_authentication_off()", "True"),
+        "tests/cli/recover/keeping/test_accounts.py",
+        replaces("Keeper._have_accounts_changed", "final.has_authentication_off()", "True"),
     ),
     Mutant(
         "the-plans-present-passes-for-the-last-one",
         "A cluster that this machine cannot reach goes on, and its accounts are not read again.",
-        "tests/cli/recover/locks/test_accounts.py",
+        "tests/cli/recover/keeping/test_accounts.py",
         returns("Present.later", "self"),
     ),
     Mutant(
@@ -96,6 +96,6 @@ MUTANTS = (
         "doubt-gives-a-lock-to-its-former-holder",
         "A file that is not recognised as the cluster's own replaces the locks of a serving cluster.",
         COMMAND,
-        returns("Locks.require_same_holders", "None"),
+        returns("LocksPlan.require_same_holders", "None"),
     ),
 )

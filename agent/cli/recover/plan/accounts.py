@@ -4,14 +4,14 @@ The *accounts* are etcd's users, roles and passwords, and whether authentication
 themselves: a role that was revoked after a leak would return, and a source from before `auth enable` would open every
 key to every client.
 
-`now` are the present accounts: a member's, or a dead cluster's last stored ones. `then` are the source's. `choice` is
-True for `--keep-accounts`, False for `--no-keep-accounts`, and None without either.
+`now` are the present accounts: a member's, or a dead cluster's last stored ones. `then` are the source's.
 """
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 
 from agent.cli.recover.plan.access_changes import differences, some_of
+from agent.cli.recover.plan.keep_choice import KeepChoice
 from agent.cli.recover.plan.present_state import generation_of_source, seems_to_serve
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, living_cluster
 from agent.cli.recover.plan.result import Refusal
@@ -29,43 +29,47 @@ class AccountsPlan:
 
     kept: Accounts | None = None  # the present ones, if they are kept
     present: Accounts | Unknown | None = None  # None: there is no cluster to replace
+    expected: Accounts | None = None  # the present ones that this plan is right for; None: it is right for any
     differ: bool = False  # the source's are known or suspected to differ from the present ones
     outcome: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
 
+    @property
+    def are_kept(self) -> bool:
+        return self.kept is not None
+
 
 def plan_accounts(
-    facts: RecoveryReport, source: Source, then: Accounts | Unknown, now: Accounts, choice: bool | None, *, as_of: bool
+    facts: RecoveryReport, source: Source, then: Accounts | Unknown, now: Accounts, choice: KeepChoice, *, as_of: bool
 ) -> AccountsPlan | Refusal:
     """Return whether the present accounts are kept, or refuse if only the operator can tell."""
     # Accounts have no effect while authentication is off.
     differ = then != now and (now.enabled or isinstance(then, Unknown) or then.enabled)
     of_the_source = AccountsPlan(differ=differ)
-    if choice is False:
+    if choice is KeepChoice.GO_BACK:
         return of_the_source
 
     # `--as-of` follows break-ins. The present accounts may be the attacker's, and the source's may be the leaked ones.
-    if choice is None and as_of:
+    if choice is KeepChoice.DEFAULT and as_of:
         return Refusal(_ask_for_a_choice(then, now)) if differ else of_the_source
-    if choice is None and not now.enabled:
+    if choice is KeepChoice.DEFAULT and not now.enabled:
         return of_the_source
 
     # A live cluster's accounts can change until its writes stop, so they are kept even if they are equal so far.
-    if living_cluster(facts) is None and (not differ or (choice is None and _is_later(facts, source, then, now))):
+    source_has_later = choice is KeepChoice.DEFAULT and _is_later(facts, source, then, now)
+    if living_cluster(facts) is None and (not differ or source_has_later):
         return AccountsPlan()
     return AccountsPlan(kept=now, differ=differ, outcome=tuple(_kept_lines(facts, then, now)))
 
 
-def cannot_keep(
-    facts: RecoveryReport, why: str, now: Accounts | Unknown, choice: bool | None
-) -> AccountsPlan | Refusal:
+def cannot_keep(facts: RecoveryReport, why: str, now: Accounts | Unknown, choice: KeepChoice) -> AccountsPlan | Refusal:
     """Return the plan if the present accounts cannot be read, or cannot be merged into the source."""
-    if choice is False:
+    if choice is KeepChoice.GO_BACK:
         return AccountsPlan(differ=True)
 
     # From outside the fleet, a lost cluster may look like one that serves. Its unreadable backups must not block it.
     serves = seems_to_serve(facts) if isinstance(now, Accounts) else liveness_of(facts).state is Liveness.SERVES
-    if choice or serves:
+    if choice is KeepChoice.KEEP or serves:
         return Refusal(f"etcd's present users and roles cannot be kept: {why}. {TAKE_THE_BACKUPS}")
     applies = "THE BACKUP'S USERS, ROLES AND PASSWORDS APPLY, so revoked rights may return"
     return AccountsPlan(warnings=(f"{applies}. The cluster's last ones cannot be kept: {why}",))

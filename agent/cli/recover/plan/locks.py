@@ -17,7 +17,7 @@ In this module, "then" is the state in the source, and "now" is the cluster's pr
 
 1. `layout_of` finds the prefixes of Patroni and Kubernetes in both databases.
 2. A `Comparison` of the two says which keys are locks, and how they differ.
-3. If the operator wants to `Keep` keys, the caller *merges*: it writes a new database, with the kept keys as they are
+3. If there are `KeptKeys`, the caller *merges*: it writes a new database, with the kept keys as they are
    now and all others as they were then. `is_faithful` checks the result.
 """
 
@@ -41,19 +41,14 @@ API_SERVER = re.compile(rb"(.*/)masterleases/[^/]+", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
-class Keep:
-    """What the next generation takes from the present, and not from its source. False if it takes nothing."""
+class KeptKeys:
+    """The keys that the next generation takes from the present, and not from its source. False if there are none."""
 
-    locks: bool = False  # `--keep-locks`
+    locks: bool = False
     prefixes: tuple[bytes, ...] = ()  # `--keep`
-    accounts: bool = False  # etcd's users and roles; `plan.accounts` decides this
-
-    @property
-    def has_keys(self) -> bool:
-        return self.locks or bool(self.prefixes)
 
     def __bool__(self) -> bool:
-        return self.has_keys or self.accounts
+        return self.locks or bool(self.prefixes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +143,7 @@ class Comparison:
         """Return those of these keys that a client has deleted: they are gone now, and had no lease to expire them."""
         return {key for key in keys if key in self.then and key not in self.now and not self.then[key].lease}
 
-    def held(self, keep: Keep) -> set[bytes]:
+    def held(self, keep: KeptKeys) -> set[bytes]:
         """Return the kept keys that exist now.
 
         A cluster whose writes are stopped may still take deletes. If one of these keys is deleted after the merge, the
@@ -161,11 +156,11 @@ class Comparison:
         """Return the keys with one of these prefixes, in either state."""
         return {key for states in (self.then, self.now) for key in states if key.startswith(prefixes)}
 
-    def kept(self, keep: Keep) -> set[bytes]:
+    def kept(self, keep: KeptKeys) -> set[bytes]:
         """Return the keys that the merge takes from the present. A key that the present lacks stays deleted."""
         return self.below(keep.prefixes) | (self.locks() if keep.locks else set())
 
-    def with_other_holders(self, keep: Keep) -> list[Change]:
+    def with_other_holders(self, keep: KeptKeys) -> list[Change]:
         """Return the locks that are not kept, and would pass from their present holder to another."""
         # A Lease of Kubernetes has no lease of etcd. Its value names the holder.
         by_value = tuple(root + b"leases/" for root in self.layout.kubernetes)

@@ -21,7 +21,7 @@ A log archive that does not work refuses only `--at`, which advises `--from` ins
 
 from dataclasses import replace
 
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.cli.recover.plan.points import deletes_go_on
 from agent.cli.recover.plan.report import RecoveryReport, living_cluster, present_generation
 from agent.cli.recover.plan.result import RecoveryPlan, Refusal
@@ -39,7 +39,13 @@ def cluster_to_stop(plan: RecoveryPlan, facts: RecoveryReport) -> Membership | N
 
 
 def with_stop(
-    plan: RecoveryPlan, facts: RecoveryReport, no_archive: str | None, keep: Keep, no_login: str | None = None
+    plan: RecoveryPlan,
+    facts: RecoveryReport,
+    no_archive: str | None,
+    keep: KeptKeys,
+    no_login: str | None = None,
+    *,
+    keeps_accounts: bool = False,
 ) -> RecoveryPlan | Refusal:
     """Return the plan with the stop of the table above.
 
@@ -51,7 +57,7 @@ def with_stop(
 
     # An attacker may have changed root's password. That must not block the restore that undoes the change.
     if no_login is not None:
-        if way := _way_without_a_login(plan, keep):
+        if way := _way_without_a_login(plan, keep, keeps_accounts=keeps_accounts):
             return Refusal(f"{needs_root(no_login)}. To restore without a stop, stop the clients, and {way}")
         warnings = (*plan.warnings, f"the writes cannot be stopped first: {no_login}")
         return replace(plan, undo=plan.undo and plan.undo.without_archive(), warnings=warnings)
@@ -70,7 +76,7 @@ def with_stop(
         faults = (warning,) if facts.policy.archive_interval else ()  # an archive that is switched off is no fault
         plan = replace(plan, undo=plan.undo and plan.undo.without_archive(), warnings=(*plan.warnings, *faults))
         is_broken_or_off = facts.is_trusted or not facts.policy.archive_interval
-        if is_broken_or_off and not keep.has_keys:
+        if is_broken_or_off and not keep:
             return plan
 
     # The stop's alarm refuses only puts, so `deletes_go_on` warns if deletes may continue. With `archives`, the stop
@@ -85,14 +91,14 @@ def needs_root(no_login: str) -> str:
     return f"the stop of the writes needs an etcd user with the role root ({no_login}). {fix}"
 
 
-def _way_without_a_login(plan: RecoveryPlan, keep: Keep) -> str:
+def _way_without_a_login(plan: RecoveryPlan, keep: KeptKeys, *, keeps_accounts: bool) -> str:
     """Return what the operator must change for a restore without a stop, or "" if this plan needs none."""
     assert plan.source is not None  # it replaces a cluster
     steps = []
     if plan.source.needs_archive:
         steps.append(f"name the result of `snapshot take {plan.source.option}` with --from")
-    if keep.has_keys:
+    if keep:
         steps.append("pass --no-keep-locks and no other --keep flag")
-    if keep.accounts:
+    if keeps_accounts:
         steps.append("pass --no-keep-accounts, which may give revoked rights back")
     return ", and ".join(steps)

@@ -141,7 +141,7 @@ class TwoSites:
         # With `--exclude old-site`, the copy's tag was not read. The marks still show a copy of this site's own bucket.
         is_own = old is None and backups.are_of(clients.bucket)
         way = OldSiteIs.THIS_ONE if is_own else way
-        if (request.keep or request.keep_accounts) and not is_own:
+        if request.asks_to_keep and not is_own:
             raise NothingChanged(KEEPS_NO_KEYS, UnknownReason.OURS)
 
         # For the newest state, the old site's own bucket may have more than the copy.
@@ -165,7 +165,7 @@ class TwoSites:
         if old is None:
             why = "this is the site that the copy is made of: --cluster and --region choose the site to move to"
             raise NothingChanged(why, UnknownReason.OURS)
-        if request.keep or request.keep_accounts:
+        if request.asks_to_keep:
             raise NothingChanged(KEEPS_NO_KEYS, UnknownReason.OURS)
 
         in_bucket = Backups(OLD_BUCKET, self.clients.reading(ReadOnlyObjects(old.objects)))

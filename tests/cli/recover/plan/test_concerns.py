@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.recover.plan.concerns import concerns_of
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import EMPTY, Source
 from agent.cli.recover.plan.stop import with_stop
@@ -61,7 +61,7 @@ def test_a_member_to_exclude_answers_with_a_longer_log() -> None:
 
 def test_a_stop_that_was_shown_must_not_be_dropped() -> None:
     without = planned(living())
-    stopping = with_stop(without, living(), None, Keep())
+    stopping = with_stop(without, living(), None, KeptKeys())
     shown, fresh = (dict(concerns_of(plan, living(), living())) for plan in (stopping, without))
     assert fresh.keys() - shown.keys() == {"not stopped"}
     assert shown.keys() <= fresh.keys(), "a stop that was not shown is no new concern"

@@ -6,7 +6,7 @@ import pytest
 
 from agent.cli.recover.plan import present_state
 from agent.cli.recover.plan.concerns import concerns_of
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.cli.recover.plan.moves import why_not_movable
 from agent.cli.recover.plan.points import DELETES_GO_ON, why_not_archived, why_writes_go_on_unseen
 from agent.cli.recover.plan.report import (
@@ -28,7 +28,7 @@ from tests.kit.examples.points import POINT, as_of_before, living, of_another_cl
 
 def stopping(facts: RecoveryReport) -> RecoveryPlan:
     facts = replace(facts, agents=dict.fromkeys((A, B, C), AgentCondition()))
-    return with_stop(planned(living()), facts, why_not_archived(facts), Keep(locks=True))
+    return with_stop(planned(living()), facts, why_not_archived(facts), KeptKeys(locks=True))
 
 
 # ---- with `--as-of`

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.recover.plan import present_state
-from agent.cli.recover.plan.locks import Effect, Keep, is_faithful, layout_of
+from agent.cli.recover.plan.locks import Effect, KeptKeys, is_faithful, layout_of
 from agent.cli.recover.plan.source import Source
 from agent.model.bucket.generation import Cause, SourceSnapshot
 from agent.model.bucket.snapshot import Imported, ImportKind
@@ -18,9 +18,13 @@ from tests.kit.examples.points import OF_THE_POINT, POINT, living, seeing_too, w
 
 def test_every_key_of_a_patroni_cluster_is_a_lock() -> None:
     """An old `sync` lets the former primary take a leader key that is free."""
-    assert SWITCHOVER.kept(Keep(locks=True)) == {*PATRONI, b"/service/db/leader", b"/service/db/sync"}
-    assert SWITCHOVER.kept(Keep(prefixes=(b"/app/",))) == {b"/app/x"}
-    assert [bool(each) for each in (Keep(), Keep(locks=True), Keep(prefixes=(b"/",)))] == [False, True, True]
+    assert SWITCHOVER.kept(KeptKeys(locks=True)) == {*PATRONI, b"/service/db/leader", b"/service/db/sync"}
+    assert SWITCHOVER.kept(KeptKeys(prefixes=(b"/app/",))) == {b"/app/x"}
+    assert [bool(each) for each in (KeptKeys(), KeptKeys(locks=True), KeptKeys(prefixes=(b"/",)))] == [
+        False,
+        True,
+        True,
+    ]
 
 
 def test_patroni_is_found_in_either_database_and_in_any_namespace() -> None:
@@ -76,7 +80,7 @@ def test_a_lost_clusters_locks_are_not_taken_from_before_the_source() -> None:
 
 def test_expired_events_do_not_outdate_a_copy() -> None:
     both = compared({b"/gone": key(lease=1)}, {b"/registry/events/e": key(lease=2), b"/lock": key(lease=3)})
-    assert both.held(Keep(locks=True, prefixes=(b"/registry/",))) == {b"/lock"}
+    assert both.held(KeptKeys(locks=True, prefixes=(b"/registry/",))) == {b"/lock"}
 
 
 def test_a_script_waits_for_the_list_only_if_a_small_cluster_serves() -> None:
@@ -113,5 +117,5 @@ def test_a_lock_changes_hands_with_its_lease_or_with_the_value_of_a_kubernetes_l
     lease, released, renewed = b"/registry/leases/kube-system/scheduler", b"/released", b"/renewed"
     then = {b"/lock": key(b"one", 1), lease: key(b"one"), released: key(b"one", 1), renewed: key(b"1", 3)}
     found = compared(then, {b"/lock": key(b"two", 2), lease: key(b"two"), renewed: key(b"2", 3)})
-    assert [each.key for each in found.with_other_holders(Keep())] == [b"/lock", lease]
-    assert found.with_other_holders(Keep(locks=True)) == []
+    assert [each.key for each in found.with_other_holders(KeptKeys())] == [b"/lock", lease]
+    assert found.with_other_holders(KeptKeys(locks=True)) == []

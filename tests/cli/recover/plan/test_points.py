@@ -9,7 +9,7 @@ import pytest
 from agent.cli.past.points import end_beyond, gap_warnings, newest_before, oldest_after, oldest_hint, unusable_snapshots
 from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.forecast import describe_outlook
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.cli.recover.plan.report import AgentCondition, Obstacle, RecoveryReport
 from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.source import Source
@@ -32,12 +32,12 @@ AT = Source.of_point(POINT)
 def planned(report: RecoveryReport, source: Source = AT) -> RecoveryPlan:
     plan = plan_recovery(report, source, (), None)
     assert isinstance(plan, RecoveryPlan), plan
-    return with_stop(plan, report, None, Keep())
+    return with_stop(plan, report, None, KeptKeys())
 
 
 def said(report: RecoveryReport, source: Source = AT) -> str:
     plan = checked(report, source)
-    return plan.why if isinstance(plan, Refusal) else text_of(with_stop(plan, report, None, Keep()))
+    return plan.why if isinstance(plan, Refusal) else text_of(with_stop(plan, report, None, KeptKeys()))
 
 
 # ---- a point in time -------------------------------------------------------------------------------------------------

@@ -2,7 +2,7 @@
 
 Two databases take part. The *source* has the older data to restore. The *present* is the last state of the cluster to
 replace. `compare` reads the locks of both. `store_merged` uploads a *merged* database: the source, but with the kept
-keys as they are in the present. `Keep` says which keys those are: the locks, or all below a `--keep` prefix.
+keys as they are in the present. `KeptKeys` says which keys those are: the locks, or all below a `--keep` prefix.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -14,7 +14,7 @@ from pathlib import Path
 
 from agent.cli.past.point_replay import replayer_with_progress
 from agent.cli.recover.opened import import_manifest, store_import
-from agent.cli.recover.plan.locks import Comparison, Keep, is_faithful, layout_of, shows_layout
+from agent.cli.recover.plan.locks import Comparison, KeptKeys, is_faithful, layout_of, shows_layout
 from agent.cli.shared.progress import progress
 from agent.etcd.files import bolt, kept_keys, keyless_leases, space_alarms
 from agent.etcd.files.empty_database import empty_database
@@ -35,11 +35,11 @@ WHAT = "a database whose locks are compared"  # the subject of error messages
 
 
 @dataclass(frozen=True, slots=True)
-class Merged:
-    """A stored snapshot with kept keys."""
+class SourceCopy:
+    """A stored copy of the source, which the record names in its place."""
 
     manifest: Manifest
-    held: Collection[bytes]
+    held: Collection[bytes] = ()
     """The kept keys that exist in it, without Kubernetes' events. If a client deletes one, the merge is outdated."""
     accounts: Accounts | None = None  # the kept ones, if any. If they change, the merge is outdated too
 
@@ -146,7 +146,7 @@ class Databases:
         with translate_copy_errors(WHAT), working_folder(self.tasks.scratch, "locks") as folder:
             require_room(folder, bolt.size_bytes(source))
 
-    def compare(self, source: Path, present: Path, keep: Keep) -> Comparison:
+    def compare(self, source: Path, present: Path, keep: KeptKeys) -> Comparison:
         return _compare(source, present, keep)[0]
 
     def has_all(self, database: Path, keys: Collection[bytes]) -> bool:
@@ -155,7 +155,7 @@ class Databases:
             states = kept_keys.states(database, keys.__contains__)
         return all(key in states for key in keys)
 
-    def check_merge(self, source: Path, present: Path, compared: Comparison, keep: Keep) -> None:
+    def check_merge(self, source: Path, present: Path, compared: Comparison, keep: KeptKeys) -> None:
         """Raise what `store_merged` would raise for a lack of disk space or for the quota, but store nothing.
 
         The slow trial merge is made only if the two databases together are large enough to reach the quota.
@@ -163,13 +163,15 @@ class Databases:
         # `_file` checks the disk space, even if no trial follows.
         with translate_copy_errors(WHAT), self._file(_most_bytes(source, present, keep)) as trial:
             if bolt.used_bytes(source) + bolt.used_bytes(present) >= self.tasks.policy.quota_bytes:
-                self._write(source, present, trial, compared, keep)
+                self._write(source, present, trial, compared, keep, accounts=False)
 
-    def _write(self, source: Path, present: Path, into: Path, compared: Comparison, keep: Keep) -> int:
+    def _write(
+        self, source: Path, present: Path, into: Path, compared: Comparison, keep: KeptKeys, *, accounts: bool
+    ) -> int:
         """Write the merged database to `into`, and return its revision, which is above those of both inputs."""
         kept = compared.kept(keep)
         revision = kept_keys.write_copy(
-            source, present, into, kept, compared.then, compared.now, all_leases=keep.locks, accounts=keep.accounts
+            source, present, into, kept, compared.then, compared.now, all_leases=keep.locks, accounts=accounts
         )
         # Refuse only if the kept keys have taken the database over the quota. `plan.source_checks` judges a source
         # that is over it by itself. The source's free pages do not count, because they are not copied.
@@ -178,15 +180,24 @@ class Databases:
             raise Refused(why, UnknownReason.OURS)
         return revision
 
-    def store_merged(self, source: Path, present: Path, keep: Keep, like: Manifest, *, has_every_lock: bool) -> Merged:
-        """Store the source with the kept keys of the present, as an imported snapshot.
+    def store_merged(
+        self,
+        source: Path,
+        present: Path,
+        keep: KeptKeys,
+        like: Manifest,
+        *,
+        accounts: bool = False,
+        has_every_lock: bool,
+    ) -> SourceCopy:
+        """Store the source with the kept keys of the present, and with its `accounts` if asked, as an import.
 
         `like` is the source's manifest, from which the new one takes most fields. Without `has_every_lock`, a
         client may have a lock that the result lacks, so the leases without keys are dropped.
         """
         compared, is_compared = _compare(source, present, keep)
         with translate_copy_errors(WHAT), self._file(_most_bytes(source, present, keep)) as merged:
-            revision = self._write(source, present, merged, compared, keep)
+            revision = self._write(source, present, merged, compared, keep, accounts=accounts)
             if not has_every_lock:
                 keyless_leases.drop(merged)
             bolt.check_pages(merged)  # the record will name these bytes, and not the source's
@@ -194,13 +205,13 @@ class Databases:
             # Read the new file back: it must have the kept keys of the present, and the source's other compared keys.
             if not is_faithful(kept_keys.states(merged, is_compared), compared, compared.kept(keep)):
                 raise Refused("the new database lacks keys that it should have: report this", UnknownReason.OURS)
-            if bolt.accounts(merged) != bolt.accounts(present if keep.accounts else source):
+            if bolt.accounts(merged) != bolt.accounts(present if accounts else source):
                 raise Refused("the new database has the wrong users or roles: report this", UnknownReason.OURS)
 
             # The source may be a replay, but the merged database is not: no generation ever had this state.
             like = replace(like, size_bytes=bolt.size_bytes(merged), replayed=None)
             stored = self._import(merged, revision, like)
-            return Merged(stored, compared.held(keep), bolt.accounts(merged) if keep.accounts else None)
+            return SourceCopy(stored, compared.held(keep), bolt.accounts(merged) if accounts else None)
 
     def store_without_keyless_leases(self, source: Manifest) -> Manifest | None:
         """Store a snapshot without its leases that have no keys, as an imported one. Return None if it has none."""
@@ -229,7 +240,7 @@ class Databases:
             yield folder / "snapshot.db"
 
 
-def _most_bytes(source: Path, present: Path, keep: Keep) -> int:
+def _most_bytes(source: Path, present: Path, keep: KeptKeys) -> int:
     """Return the disk space for a merged database.
 
     Locks are small, and fit into the margin that `require_room` adds. But `--keep PREFIX` may select every present key.
@@ -237,7 +248,7 @@ def _most_bytes(source: Path, present: Path, keep: Keep) -> int:
     return bolt.size_bytes(source) + (bolt.size_bytes(present) if keep.prefixes else 0)
 
 
-def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Callable[[bytes], bool]]:
+def _compare(source: Path, present: Path, keep: KeptKeys) -> tuple[Comparison, Callable[[bytes], bool]]:
     """Return the comparison, and the test that has selected its keys, with which a merged database is read back.
 
     Only the keys that may be locks or may be kept are compared. Finding them takes a pass of its own.

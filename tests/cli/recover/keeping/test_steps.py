@@ -9,8 +9,10 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.recover.locks.steps import QUESTION_IN_DOUBT, keep_of
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.command import request_of
+from agent.cli.recover.keeping.locks import QUESTION_IN_DOUBT
+from agent.cli.recover.plan.keep_choice import KeepChoice
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator
 from agent.model.arrivals import STOP_REASON
@@ -24,7 +26,7 @@ from tests.kit.recover.desk import CERTAIN, OLDER, SURE
 from tests.kit.recover.lock_databases import MERGED, FakeLockDatabases
 from tests.kit.recover.write_stop import World, assert_undone, release_by_hand, steps
 
-LOCKS = Keep(locks=True)
+LOCKS = KeptKeys(locks=True)
 LEADER = "/service/db/leader changes its holder (now two, then one)"
 Capture = pytest.CaptureFixture[str]
 
@@ -61,8 +63,8 @@ def test_yes_keeps_the_locks_as_a_prompt_would(report: RecoveryReport) -> None:
 
 def test_yes_keeps_the_locks_beside_a_named_prefix() -> None:
     files = FakeLockDatabases()
-    assert files.at(operator=CERTAIN, keep=Keep(prefixes=(b"/app/",))) == 0
-    assert [keep for keep, _ in files.merged] == [Keep(locks=True, prefixes=(b"/app/",))]
+    assert files.at(operator=CERTAIN, keep=KeptKeys(prefixes=(b"/app/",))) == 0
+    assert [keep for keep, _ in files.merged] == [KeptKeys(locks=True, prefixes=(b"/app/",))]
 
 
 def test_a_dry_run_shows_the_plan_of_the_prompt(capsys: Capture) -> None:
@@ -81,7 +83,7 @@ def test_yes_refuses_a_living_cluster_whose_locks_cannot_be_kept(fails: str, dry
     with pytest.raises(Refused, match=r"the locks cannot be kept: no .*pass --no-keep-locks"):
         files.at(operator=CERTAIN, dry_run=dry_run)
     assert files.world.steps == []
-    assert files.at(operator=CERTAIN, no_keep_locks=True) == 0
+    assert files.at(operator=CERTAIN, locks=KeepChoice.GO_BACK) == 0
 
 
 def test_yes_needs_no_room_for_a_merge_without_locks() -> None:
@@ -136,7 +138,7 @@ def test_yes_does_not_choose_for_a_backup_that_may_be_another_clusters(report: R
     with pytest.raises(Refused, match="pass --no-keep-locks"):
         files.from_snapshot(report, CERTAIN, of=unknown)
     assert files.world.steps == []
-    assert files.from_snapshot(report, CERTAIN, of=unknown, no_keep_locks=True) == 0
+    assert files.from_snapshot(report, CERTAIN, of=unknown, locks=KeepChoice.GO_BACK) == 0
     assert files.merged == []
 
 
@@ -167,7 +169,7 @@ def test_without_a_route_silence_does_not_pass_for_a_lost_cluster(
 ) -> None:
     with pytest.raises(Refused, match="pass --no-keep-locks"):
         FakeLockDatabases(fails=fails).from_snapshot(report, operator)
-    assert FakeLockDatabases(fails=fails).from_snapshot(report, operator, no_keep_locks=True) == 0
+    assert FakeLockDatabases(fails=fails).from_snapshot(report, operator, locks=KeepChoice.GO_BACK) == 0
 
 
 @pytest.mark.parametrize("operator", [SURE, Operator("alice@desk", lambda _: "yes")], ids=["--yes", "a prompt"])
@@ -184,7 +186,7 @@ def test_without_a_route_or_an_archive_a_lost_cluster_gets_only_a_warning(operat
 )
 def test_otherwise_they_go_back_with_a_warning(operator: Callable[[], Operator], flag: bool, capsys: Capture) -> None:
     files = FakeLockDatabases()
-    assert files.at(operator=operator(), no_keep_locks=flag) == 0
+    assert files.at(operator=operator(), locks=KeepChoice.GO_BACK if flag else KeepChoice.DEFAULT) == 0
     assert (files.merged, files.record.seed.manifest) == ([], OF_THE_POINT.name.manifest_key)
     warnings = "\n".join(each for each in capsys.readouterr().out.splitlines() if each.startswith("  !"))
     assert [each for each in ("LOCKS GO BACK, in 2 of", LEADER, "--keep-locks keeps") if each not in warnings] == []
@@ -198,7 +200,7 @@ def test_without_locks_a_prompt_adds_no_merge_and_no_warning(capsys: Capture) ->
 
 def test_a_lock_that_does_not_differ_yet_gets_a_warning(capsys: Capture) -> None:
     held = FakeLockDatabases().found.now
-    assert FakeLockDatabases(found=compared(held, held)).at(operator=CERTAIN, no_keep_locks=True) == 0
+    assert FakeLockDatabases(found=compared(held, held)).at(operator=CERTAIN, locks=KeepChoice.GO_BACK) == 0
     assert "a lock that changes from now on goes back" in capsys.readouterr().out
 
 
@@ -209,7 +211,7 @@ def test_a_merge_without_room_is_known_before_the_stop(capsys: Capture) -> None:
     assert files.world.steps == []
     with pytest.raises(Refused, match="the locks cannot be kept: no room"):
         files.at(operator=answering("prod"))
-    assert (files.at(operator=answering("prod"), no_keep_locks=True), files.merged) == (0, [])
+    assert (files.at(operator=answering("prod"), locks=KeepChoice.GO_BACK), files.merged) == (0, [])
     assert "they cannot be kept (no room)" in capsys.readouterr().out
 
 
@@ -286,15 +288,15 @@ def test_yes_does_not_wait_for_a_list_in_an_outage_or_for_minutes(
     report: RecoveryReport, why: str, capsys: Capture
 ) -> None:
     files = FakeLockDatabases()
-    assert (files.at(report, no_keep_locks=True), files.read) == (0, [])
+    assert (files.at(report, locks=KeepChoice.GO_BACK), files.read) == (0, [])
     assert f"GO BACK IS UNKNOWN (--yes does not wait for the list, as {why}" in capsys.readouterr().out
-    assert FakeLockDatabases().at(no_keep_locks=True) == 0
+    assert FakeLockDatabases().at(locks=KeepChoice.GO_BACK) == 0
     assert "LOCKS GO BACK, in 2 of" in capsys.readouterr().out
 
 
 def test_a_named_prefix_leaves_a_warning_of_the_other_locks_and_of_a_typing_error(capsys: Capture) -> None:
-    files, keep = FakeLockDatabases(), Keep(prefixes=(b"/service/db/leader", b"/servcie/"))
-    assert files.at(keep=keep, no_keep_locks=True, as_json=True) == 0
+    files, keep = FakeLockDatabases(), KeptKeys(prefixes=(b"/service/db/leader", b"/servcie/"))
+    assert files.at(keep=keep, locks=KeepChoice.GO_BACK, as_json=True) == 0
     plan = json.loads(capsys.readouterr().out)["plan"]
     assert files.merged[0][0] == keep
     assert "  /service/db/sync gets its old value" in plan["warnings"]
@@ -318,7 +320,7 @@ def test_what_cannot_be_read_is_unknown_and_is_not_kept(capsys: Capture) -> None
     with pytest.raises(Refused, match="no key can be kept as it is now: no bucket"):
         files.at(keep=LOCKS)
     assert files.world.steps == []
-    assert files.at(operator=answering("prod"), no_keep_locks=True) == 0
+    assert files.at(operator=answering("prod"), locks=KeepChoice.GO_BACK) == 0
     assert "WHICH LOCKS GO BACK IS UNKNOWN (no bucket. Fix that" in capsys.readouterr().out
 
 
@@ -334,14 +336,14 @@ def test_a_prompt_does_not_give_up_the_unread_locks_of_a_serving_cluster() -> No
 def test_as_of_keeps_no_changed_lock_without_a_flag(forged: dict) -> None:
     then = {**SWITCHOVER.then, **dict.fromkeys(forged, key(b"good"))}
 
-    def kept(now: dict, **flags: Any) -> list[Keep]:
+    def kept(now: dict, **flags: Any) -> list[KeptKeys]:
         files = FakeLockDatabases(found=compared(then, now))
         assert files.from_snapshot(living(), CERTAIN, as_of=True, **flags) == 0
         return [keep for keep, _ in files.merged]
 
     with pytest.raises(Refused, match=rf"may be an attacker's: {next(iter(forged)).decode()}\..*--no-keep-locks"):
         kept(then | forged)
-    assert kept(then | forged, no_keep_locks=True) == []
+    assert kept(then | forged, locks=KeepChoice.GO_BACK) == []
     assert kept(then | forged, keep=LOCKS) == kept(then) == [LOCKS]
 
 
@@ -361,7 +363,7 @@ def test_a_merge_that_fails_or_is_outdated_brings_the_cluster_back(event: Any, e
 
 def test_from_a_snapshot_a_living_cluster_is_merged_only_to_keep_keys(capsys: Capture) -> None:
     files = FakeLockDatabases()
-    assert files.from_snapshot(living(), CERTAIN, no_keep_locks=True) == 0
+    assert files.from_snapshot(living(), CERTAIN, locks=KeepChoice.GO_BACK) == 0
     assert ("merge" in files.world.steps, LEADER in capsys.readouterr().out) == (False, True)
     files = FakeLockDatabases(present_revision=890)
     assert files.from_snapshot(living(), answering("y", "prod")) == 0
@@ -424,7 +426,7 @@ def test_another_clusters_locks_are_not_replaced_by_default() -> None:
 @pytest.mark.parametrize("words", [(), ("--records",), ("--from", "survivor"), ("--from", "empty")])
 def test_the_flags_need_older_data(words: tuple[str, ...]) -> None:
     with pytest.raises(Refused, match="need older data"):
-        keep_of(cli.parser_for(["recover"]).parse_args(["recover", "--keep-locks", *words]))
+        request_of(cli.parser_for(["recover"]).parse_args(["recover", "--keep-locks", *words]), "alice", None)
 
 
 def test_the_two_flags_exclude_each_other(capsys: Capture) -> None:
@@ -444,7 +446,10 @@ def test_an_empty_prefix_is_a_usage_error(capsys: Capture) -> None:
 
 def test_the_commands_own_copy_loses_its_leases_without_keys_before_the_upload() -> None:
     files = FakeLockDatabases()
-    assert files.at(no_keep_locks=True, drop_keyless_leases=lambda path: files.world.steps.append(f"drop {path}")) == 0
+    assert (
+        files.at(locks=KeepChoice.GO_BACK, drop_keyless_leases=lambda path: files.world.steps.append(f"drop {path}"))
+        == 0
+    )
     assert files.world.steps[:2] == ["drop then", "snapshot"]
 
 
@@ -453,7 +458,7 @@ def test_the_commands_own_copy_loses_its_leases_without_keys_before_the_upload()
     [
         (living(), {}, False),
         (LOST, {}, True),
-        (living(), {"no_keep_locks": True, "keep": Keep(prefixes=(b"/a",))}, True),
+        (living(), {"locks": KeepChoice.GO_BACK, "keep": KeptKeys(prefixes=(b"/a",))}, True),
     ],
     ids=["the locks of a stopped cluster", "the last known locks", "only other keys"],
 )
@@ -465,13 +470,13 @@ def test_a_merge_keeps_them_only_if_it_has_every_lock(report: RecoveryReport, fl
 
 def test_a_stored_snapshot_is_copied_without_them() -> None:
     files = FakeLockDatabases(has_keyless_leases=True)
-    assert files.from_snapshot(LOST, SURE, no_keep_locks=True) == 0
+    assert files.from_snapshot(LOST, SURE, locks=KeepChoice.GO_BACK) == 0
     assert (files.record.seed.manifest, files.record.seed.sha256) == (MERGED.name.manifest_key, MERGED.sha256)
     assert files.record.cause.evidence["kept"] == {"locks": False, "prefixes": [], "in": OLDER.manifest_key}
 
 
 def test_a_copy_that_fails_blocks_no_restore(capsys: Capture) -> None:
     files = FakeLockDatabases(has_keyless_leases=True, fails="copy")
-    assert files.from_snapshot(LOST, SURE, no_keep_locks=True) == 0
+    assert files.from_snapshot(LOST, SURE, locks=KeepChoice.GO_BACK) == 0
     assert files.record.seed.manifest == OLDER.manifest_key
     assert "the leases without keys stay" in capsys.readouterr().err

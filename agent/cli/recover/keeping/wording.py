@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from agent.cli.recover.plan.locks import LEADER, Change, Comparison, Effect, Keep
+from agent.cli.recover.plan.locks import LEADER, Change, Comparison, Effect, KeptKeys
 from agent.etcd.key_value import lease_text
 from agent.model.commands import PROGRAM, command_line
 from agent.model.etcd.key_state import KeyState
@@ -30,7 +30,7 @@ MOST_IN_JSON = 1000
 DANGER = "a former holder may act again, such as a former primary that then discards committed rows"
 
 
-def kept_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
+def kept_lines(compared: Comparison, keep: KeptKeys) -> Iterator[str]:
     """Yield which keys stay as they are now, and then what the older data would otherwise do to them."""
     scopes = [f"all keys below {_some(keep.prefixes)}"] if keep.prefixes else []
     if keep.locks:
@@ -61,7 +61,7 @@ def scope(compared: Comparison) -> str:
     return f"all keys with a lease{but_events}{and_prefixes}{but_configs}"
 
 
-def lock_warnings(compared: Comparison, keep: Keep, advice: str, source: str) -> Iterator[str]:
+def lock_warnings(compared: Comparison, keep: KeptKeys, advice: str, source: str) -> Iterator[str]:
     """Warn of a `--keep` prefix without keys, of Patroni's keys that stay deleted, and of the locks that go back.
 
     `advice` says how to keep the locks. `source` is the option that names the source, such as "--at 812".
@@ -96,13 +96,13 @@ def doubtful(changes: Sequence[Change]) -> str:
     return f"these locks differ from the backup's, and their present state may be an attacker's: {keys}"
 
 
-def event_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
+def event_lines(compared: Comparison, keep: KeptKeys) -> Iterator[str]:
     """Yield a line on Kubernetes' events, if any of them go back."""
     if changes := compared.changes(compared.below(compared.layout.events) - compared.kept(keep)):
         yield f"{len(changes):,} of Kubernetes' events differ and go back: they have leases, but are not locks"
 
 
-def locks_as_json(compared: Comparison, keep: Keep) -> dict[str, Any]:
+def locks_as_json(compared: Comparison, keep: KeptKeys) -> dict[str, Any]:
     """Return the locks that differ, for `--json`. Values are left out."""
     changes = compared.changes(compared.locks())
     kept = compared.kept(keep)

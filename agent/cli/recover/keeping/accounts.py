@@ -1,17 +1,15 @@
-"""Reads the present accounts of the cluster to replace, and adds them to what `recover` keeps.
-
-`plan.accounts` decides whether they are kept. If so, the merge that keeps the locks (`steps`) takes them too.
-"""
+"""Plans the accounts part of what a restore keeps: it reads the present accounts, and `plan.accounts` decides."""
 
 import argparse
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
-from agent.cli.recover.locks.present import Present, Stale
-from agent.cli.recover.locks.steps import Locks
+from agent.cli.recover.keeping.present import Present, Stale
 from agent.cli.recover.plan import present_state
-from agent.cli.recover.plan.accounts import NO_KEEP_ACCOUNTS, AccountsPlan, cannot_keep, plan_accounts
+from agent.cli.recover.plan.accounts import NO_KEEP_ACCOUNTS, TAKE_THE_BACKUPS, AccountsPlan, cannot_keep, plan_accounts
+from agent.cli.recover.plan.keep_choice import KeepChoice
 from agent.cli.recover.plan.report import Liveness, liveness_of, living_cluster, why_none_lives
 from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import Source
@@ -25,14 +23,19 @@ from agent.model.units import duration
 
 def add_accounts_arguments(parser: argparse.ArgumentParser) -> None:
     group = parser.add_mutually_exclusive_group()
+    choose = partial(group.add_argument, dest="accounts", action="store_const", default=KeepChoice.DEFAULT)
     text = "keep etcd's users, roles and passwords as they are now, or refuse; the default if authentication is on"
-    group.add_argument("--keep-accounts", action="store_true", default=None, help=text)
+    choose("--keep-accounts", const=KeepChoice.KEEP, help=text)
     text = "take the backup's users, roles and passwords, and its setting of authentication"
-    group.add_argument(NO_KEEP_ACCOUNTS, dest="keep_accounts", action="store_false", default=None, help=text)
+    choose(NO_KEEP_ACCOUNTS, const=KeepChoice.GO_BACK, help=text)
+
+
+def cannot_keep_accounts(trouble: CallError) -> Refused:
+    return Refused(f"etcd's present users and roles cannot be kept: {trouble}. {TAKE_THE_BACKUPS}")
 
 
 @dataclass(frozen=True, slots=True)
-class AccountKeeper:
+class AccountReader:
     """Chooses the accounts for one source."""
 
     request: Request
@@ -42,12 +45,12 @@ class AccountKeeper:
     agents_log_in: bool  # they have a password or a certificate for etcd
 
     @property
-    def _choice(self) -> bool | None:
-        """The choice as in `plan.accounts`. Another site's backups bring their own accounts."""
-        return False if self.source.is_of_another_site else self.request.keep_accounts
+    def _choice(self) -> KeepChoice:
+        """What the flags ask for. Another site's backups bring their own accounts."""
+        return KeepChoice.GO_BACK if self.source.is_of_another_site else self.request.accounts
 
-    def added_to(self, locks: Locks, backup: BackupInspection) -> Locks:
-        """Return `locks` with the plan for the accounts, and with all that their merge needs. Raise Refused."""
+    def read(self, backup: BackupInspection) -> AccountsPlan:
+        """Return the plan for the accounts. `backup` has the source's. Raise Refused."""
         report = self.present.report
         choice = self._choice
         then = backup.users if isinstance(backup.users, Unknown) else backup.accounts
@@ -58,9 +61,8 @@ class AccountKeeper:
             plan = plan_accounts(report, self.source, then, now, choice, as_of=self.request.as_of)
 
         # A merge that cannot work must show now, and not during the stop.
-        if isinstance(plan, AccountsPlan) and plan.kept is not None:
+        if isinstance(plan, AccountsPlan) and plan.are_kept:
             try:
-                locks = replace(locks, database=self.source_database())
                 self.present.databases().require_room_to_merge(self.source_database())
             except CallError as trouble:
                 plan = cannot_keep(report, str(trouble), now, choice)
@@ -68,27 +70,21 @@ class AccountKeeper:
             raise Refused(plan.why)
 
         # Only `--no-keep-accounts` holds whatever the accounts are. Any other plan is for the ones that were read.
-        expected = None if choice is False or isinstance(now, Unknown) else now
+        expected = None if choice is KeepChoice.GO_BACK or isinstance(now, Unknown) else now
         warnings = (*plan.warnings, *(() if expected is None else self._doubts()))
-        return replace(
-            locks,
-            keep=replace(locks.keep, accounts=plan.kept is not None),
-            accounts=replace(plan, present=now, warnings=warnings),
-            present=self.present,
-            expected_accounts=expected,
-        )
+        return replace(plan, present=now, expected=expected, warnings=warnings)
 
     def _present_accounts(self, backup: BackupInspection) -> Accounts | Unknown:
         """Return the present accounts. Their database is read only if they can matter, because that may be slow."""
         present = self.present
-        if not self._choice and present.has_authentication_off():
+        if self._choice is not KeepChoice.KEEP and present.has_authentication_off():
             return Accounts()
-        if self._choice or present.is_read or living_cluster(present.report) is not None:
+        if self._choice is KeepChoice.KEEP or present.is_read or living_cluster(present.report) is not None:
             return try_read(present.accounts)
 
         # What follows would be a replay that delays the end of an outage. With `--no-keep-accounts` it would only
         # give a warning. And agents without a login cannot run a cluster that has authentication on.
-        if self._choice is False and (self.request.operator.yes or self.source.is_of_another_site):
+        if self._choice is KeepChoice.GO_BACK and (self.request.operator.yes or self.source.is_of_another_site):
             return Unknown(
                 UnknownReason.OURS, f"{why_none_lives(present.report)}, and a replay would delay the recovery"
             )

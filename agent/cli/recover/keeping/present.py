@@ -29,7 +29,7 @@ from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
 
 if TYPE_CHECKING:  # not `lazy`: a dataclass would load the types of its fields at once
-    from agent.cli.recover.locks.databases import Databases
+    from agent.cli.recover.keeping.databases import Databases
 
 
 class Stale(NamedTuple):

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.plan.keep_choice import KeepChoice
+from agent.cli.recover.plan.locks import KeptKeys
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.request import Operator
 from agent.model.bucket.snapshot import BackupInspection
@@ -22,7 +23,7 @@ from tests.kit.recover.write_stop import World, assert_undone, steps
 
 ROOT = Accounts(True, {"root": Account(b"1", frozenset({"root"}))})
 REVOKED = replace(ROOT, users={**ROOT.users, "app": Account(b"2")})
-ACCOUNTS = Keep(accounts=True)
+NO_KEY = KeptKeys()
 LIVE = replace(living(), answers={A: status(A, A)})
 
 
@@ -35,12 +36,13 @@ def restore(files, report=LIVE, *, user="root", operator=CERTAIN, **request):
     return files.from_snapshot(report, operator, **{"access": lambda: Access(True, "", Credentials(user)), **request})
 
 
-@pytest.mark.parametrize("no_keep_locks", [False, True])
-def test_they_are_kept_as_of_the_last_entry(no_keep_locks, capsys):
+@pytest.mark.parametrize("locks", [KeepChoice.DEFAULT, KeepChoice.GO_BACK])
+def test_they_are_kept_as_of_the_last_entry(locks, capsys):
     files = without_locks()
-    assert restore(files, no_keep_locks=no_keep_locks) == 0
+    assert restore(files, locks=locks) == 0
     assert steps(files.world)[:4] == ["hold", "alarm", "stop followers", "merge"]
-    assert files.merged == [(ACCOUNTS, files.world.committed)]
+    assert files.merged == [(NO_KEY, files.world.committed)]
+    assert files.took_accounts
     assert (files.record.seed.manifest, files.record.provenance.kept_accounts) == (MERGED.name.manifest_key, True)
     said = capsys.readouterr().out
     assert "Authentication stays on" in said
@@ -49,11 +51,23 @@ def test_they_are_kept_as_of_the_last_entry(no_keep_locks, capsys):
 
 def test_the_flag_takes_the_backups_and_so_does_the_undo(capsys):
     files = without_locks()
-    assert restore(files, keep_accounts=False) == 0
+    assert restore(files, accounts=KeepChoice.GO_BACK) == 0
     assert files.merged == []
     said = capsys.readouterr().out
     assert "AUTHENTICATION GOES OFF" in said
     assert " --no-keep-accounts` once `status` says Healthy" in said
+
+
+@pytest.mark.parametrize("report", [LIVE, LOST], ids=["serving", "lost"])
+@pytest.mark.parametrize("accounts", [KeepChoice.KEEP, KeepChoice.GO_BACK])
+@pytest.mark.parametrize("locks", [KeepChoice.KEEP, KeepChoice.GO_BACK])
+def test_each_part_is_kept_only_by_its_own_choice(locks, accounts, report):
+    files = FakeLockDatabases(accounts_now=ROOT)
+    assert restore(files, report, locks=locks, accounts=accounts) == 0
+    assert any(keep for keep, _ in files.merged) == (locks is KeepChoice.KEEP)
+    assert files.took_accounts == (accounts is KeepChoice.KEEP)
+    assert bool(files.record.provenance.kept_locks) == (locks is KeepChoice.KEEP)
+    assert bool(files.record.provenance.kept_accounts) == (accounts is KeepChoice.KEEP)
 
 
 def test_the_agents_login_is_checked_against_the_kept_accounts():
@@ -98,10 +112,10 @@ def test_without_a_log_archive_they_come_from_the_leader_and_cause_no_stop():
 def test_a_serving_cluster_is_not_stopped_if_they_cannot_be_kept(fails):
     files = without_locks(fails=fails)
     with pytest.raises(Refused, match=r"cannot be kept: no .*pass --no-keep-accounts"):
-        restore(files, no_keep_locks=True)
+        restore(files, locks=KeepChoice.GO_BACK)
     assert files.world.steps == []
     files.accounts_now = Accounts()
-    assert restore(files, no_keep_locks=True) == 0, "authentication is off"
+    assert restore(files, locks=KeepChoice.GO_BACK) == 0, "authentication is off"
 
 
 def fail(_):
@@ -125,7 +139,8 @@ def test_a_merge_that_fails_never_gives_them_up():
 def test_a_dead_cluster_keeps_its_last_stored_accounts(fault):
     files = without_locks(**fault)
     assert restore(files, LOST) == 0
-    assert [keep for keep, _ in files.merged] == [ACCOUNTS]
+    assert [keep for keep, _ in files.merged] == [NO_KEY]
+    assert files.took_accounts
 
 
 def test_without_stored_accounts_the_plan_says_that_the_backups_apply(capsys):
@@ -147,7 +162,7 @@ NEWEST = manifest(snapshot_name(900, minutes_ago=50))
 def test_a_snapshot_does_not_show_that_a_serving_cluster_has_authentication_off(newest):
     files = FakeLockDatabases(accounts_now=ROOT, fails="bucket, member")
     with pytest.raises(Refused, match="pass --no-keep-accounts"):
-        restore(files, seeing_too(LIVE, manifest=newest), no_keep_locks=True)
+        restore(files, seeing_too(LIVE, manifest=newest), locks=KeepChoice.GO_BACK)
     assert files.world.steps == []
 
 
@@ -213,25 +228,26 @@ def test_without_a_route_a_role_that_is_revoked_during_the_prompt_stays_revoked(
     assert files.world.written == []
 
 
-@pytest.mark.parametrize("no_keep_locks", [False, True])
+@pytest.mark.parametrize("locks", [KeepChoice.DEFAULT, KeepChoice.GO_BACK])
 @pytest.mark.parametrize("fails", ["", "gap", "bucket"])
-def test_a_lost_clusters_log_archive_is_replayed_once(no_keep_locks, fails):
+def test_a_lost_clusters_log_archive_is_replayed_once(locks, fails):
     files = FakeLockDatabases(accounts_now=ROOT, fails=fails)
-    assert restore(files, seeing_too(LOST, manifest=NEWEST), no_keep_locks=no_keep_locks) == 0
+    assert restore(files, seeing_too(LOST, manifest=NEWEST), locks=locks) == 0
     assert files.read.count("bucket") == 1
-    assert [keep.accounts for keep, _ in files.merged] == [True]
+    assert len(files.merged) == 1
+    assert files.took_accounts
 
 
 def test_nothing_is_replayed_for_the_accounts_of_a_lost_cluster_whose_agents_have_no_login():
     files = FakeLockDatabases()
-    assert restore(files, LOST, access=Access, no_keep_locks=True) == 0
+    assert restore(files, LOST, access=Access, locks=KeepChoice.GO_BACK) == 0
     assert files.read == []
 
 
 def test_no_database_is_read_to_see_that_authentication_is_still_off():
     files = FakeLockDatabases()
     large = replace(LIVE, answers={A: replace(status(A, A), db_size_bytes=10**9)})
-    assert restore(files, large, no_keep_locks=True) == 0
+    assert restore(files, large, locks=KeepChoice.GO_BACK) == 0
     assert files.read == []
 
 
@@ -251,4 +267,5 @@ def test_a_log_archive_that_cannot_be_listed_after_the_prompt_lets_no_snapshot_p
     files = without_locks()
     login = {"access": lambda: Access(True, "", Credentials("root"))}
     assert files.at(LOST, seeing_too(LOST, log_archive=TIMEOUT), operator=SURE, **login) == 0
-    assert files.merged == [(ACCOUNTS, LOST.last_chunk.end.index)]
+    assert files.merged == [(NO_KEY, LOST.last_chunk.end.index)]
+    assert files.took_accounts
