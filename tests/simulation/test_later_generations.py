@@ -52,7 +52,7 @@ def with_deleted_records() -> Scene:
 
 
 SCENES = pytest.mark.parametrize(
-    "begin", [after_a_restore, after_a_recovery, with_a_forged_record, with_deleted_records]
+    "begin", [with_a_forged_record, after_a_restore, after_a_recovery, with_deleted_records]
 )
 
 

@@ -1,9 +1,10 @@
 """The bucket as of a time, and the plan of a recovery from it."""
 
-from tools.mutants.mutant import Mutant, always, never, replaces, returns
+from tools.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
 VIEW = "test_the_version_of_that_time_is_found_whatever_the_pages"
 PLAN = "tests/cli/recover/plan/test_other_backups.py"
+LIVING = "tests/cli/recover/plan/test_living_cluster.py"
 
 MUTANTS = (
     Mutant(
@@ -117,5 +118,53 @@ MUTANTS = (
             "live.other_head",
             "None if isinstance(live.other_head, Unknown) else live.other_head",
         ),
+    ),
+    Mutant(
+        "as-of-wants-the-cluster-id-of-its-time",
+        "A later generation is neither stopped nor read, so its locks and revoked rights go back.",
+        LIVING,
+        never("living_cluster", "is_trusted"),
+    ),
+    Mutant(
+        "any-quorum-is-the-cluster-to-replace",
+        "A replaced generation that still serves gives its outdated locks and accounts to the next one.",
+        LIVING,
+        always("living_cluster", "is_trusted"),
+    ),
+    Mutant(
+        "a-mismatch-passes-for-silence",
+        "The plan says that no quorum answers, while one serves with another cluster ID.",
+        LIVING,
+        returns("why_none_lives", "if_silent"),
+    ),
+    Mutant(
+        "the-stop-names-a-forged-generation",
+        "No agent stops its follower, so the cluster takes deletes and changes of accounts until it is replaced.",
+        "test_the_quorum_that_answers_is_stopped_and_read",
+        sets("read_report_as_of", "serving_generation", "max(record_numbers, default=None)"),
+    ),
+    Mutant(
+        "a-forged-record-keeps-the-alarm",
+        "An interrupted stop takes the forged record for a colleague's, and leaves the cluster refusing puts.",
+        "test_an_interrupted_stop_brings_that_cluster_back",
+        sets("writes.write_record", "untrusted_record", "0"),
+    ),
+    Mutant(
+        "the-stop-points-the-agents-to-a-forged-record",
+        "The alarm makes the agents fence the members whose locks and accounts were to be kept.",
+        "test_a_stop_does_not_make_the_agents_follow_a_forged_record",
+        returns("_followed_generation", "0"),
+    ),
+    Mutant(
+        "as-of-stops-another-networks-cluster",
+        "The same private addresses lead to another cluster, and the command raises the alarm there.",
+        "test_as_of_stops_no_quorum_of_another_network",
+        replaces("with_reach", "quorum_is_of_head(report)", "living_cluster(report) is not None"),
+    ),
+    Mutant(
+        "the-first-of-two-quorums-counts",
+        "A replaced generation is stopped and read, while the next one goes on taking writes.",
+        "test_of_two_quorums_the_one_with_the_raised_revisions_counts",
+        replaces("recover.reading._membership", "[*of_latest, *others]", "answers.values()"),
     ),
 )

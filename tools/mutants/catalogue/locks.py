@@ -1,6 +1,6 @@
 """`recover`: the locks that stay as they are when the data goes back."""
 
-from tools.mutants.mutant import Mutant, never, replaces, returns, skips
+from tools.mutants.mutant import Mutant, never, replaces, returns, sets, skips
 
 COMMAND = "tests/cli/recover/keeping/test_steps.py"
 LEASES = "tests/tasks/test_leases.py::test_only_the_leases_with_keys_are_restored"
@@ -97,5 +97,23 @@ MUTANTS = (
         "A file that is not recognised as the cluster's own replaces the locks of a serving cluster.",
         COMMAND,
         returns("LocksPlan.require_same_holders", "None"),
+    ),
+    Mutant(
+        "another-cluster-says-that-authentication-is-off",
+        "A member with another cluster ID is asked, so the newest generation's accounts are not kept.",
+        "test_another_cluster_does_not_show_that_authentication_is_off",
+        returns("member_urls", "dict(facts.client_urls)"),
+    ),
+    Mutant(
+        "every-merge-brings-the-present-leases",
+        "Only the accounts are kept, and a restored lock gets the time to live of a later lease.",
+        "test_keeping_one_part_brings_nothing_of_another_along",
+        sets("Databases._write", "all_leases", "True"),
+    ),
+    Mutant(
+        "kept-locks-bring-the-accounts",
+        "With --no-keep-accounts, an attacker's users stay, because the locks are kept.",
+        "test_each_part_is_kept_only_by_its_own_choice",
+        sets("Keeper.merge", "accounts", "True"),
     ),
 )

@@ -36,7 +36,7 @@ def stopping(facts: RecoveryReport) -> RecoveryPlan:
 
 def test_the_quorum_that_answers_is_stopped_whatever_its_id() -> None:
     plan = stopping(as_of_before())
-    assert plan.stops.cluster_id == OTHER_CLUSTER
+    assert plan.stops == as_of_before().observed.membership
     assert DELETES_GO_ON not in text_of(plan)
     assert present_state.seems_to_serve(as_of_before())
 
