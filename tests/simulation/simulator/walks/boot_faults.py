@@ -4,6 +4,7 @@
 follows the walk's final checks. Its operator follows `status` only if a kept volume's zone is short of instances.
 """
 
+import math
 import random
 from collections import Counter
 from datetime import timedelta
@@ -40,6 +41,9 @@ WEATHERS = (
 SHORT_HOOK = timedelta(seconds=150)
 SECOND_FAULT_LASTS = (100, 450)
 """Seconds, at least and at most. With the usual hook, a fault that outlasts it would triple the cost of a seed."""
+
+LOOKS_EVERY = 30
+"""Seconds, at most, between two looks at status."""
 
 NOTICED_WITHIN = timedelta(seconds=20)
 """An agent that has lost the quorum has tried to write its report by then."""
@@ -99,9 +103,9 @@ def outlasts_a_second_fault(walk: Walk) -> None:
 
 def _watch_advice(sim: Sim, fault: SecondFault | None, seconds: float) -> None:
     """Let this time pass. Status must advise no termination that a recovery cannot follow, nor hide its loss."""
-    ends = sim.elapsed + seconds
-    while sim.elapsed < ends:
-        sim.run(min(30, ends - sim.elapsed))
+    looks = math.ceil(seconds / LOOKS_EVERY)
+    for _ in range(looks):
+        sim.run(seconds / looks)
         agent = next((each for _, each in sorted(sim.agents.items()) if each.status and each.last), None)
         summary = agent and agent.summary()
         if not summary or summary.health is not Health.NO_QUORUM:
