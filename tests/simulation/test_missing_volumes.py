@@ -85,6 +85,20 @@ def test_a_full_group_needs_a_launch_in_the_zone_of_the_volume(waited: float) ->
     serves_again(sim)
 
 
+def test_of_two_newcomers_only_the_younger_waits_for_a_volume_in_their_zone() -> None:
+    sim = a_cluster()
+    holder = sim.machines[sim.live()[0]]
+    sim.stop(holder.id)
+    sim.terminate_with_hook(holder.id)
+    sim.zones = [holder.zone]
+    older, younger = sim.launch(), sim.launch()
+
+    sim.run(30)
+
+    assert sim.attaching == {younger}
+    assert sim.machines[older].volume is not None
+
+
 @pytest.mark.parametrize("instances", [1, 2])
 def test_a_walks_second_fault_ends_with_a_launch_if_the_group_has_chosen_another_zone(instances: int) -> None:
     sim = KeptSim(0, instances, has_status=True)

@@ -116,15 +116,21 @@ class KeptSim(Sim):
         owners = [self.machine_of[each] for each in volumes]
         in_their_hooks = list(filter(self._releases_after_its_hook, owners))
         limit = timedelta(seconds=VOLUME_WAIT)
-        if any(owner.state in SHUTTING_DOWN_OR_TERMINATED for owner in owners):
+        ending = [owner for owner in owners if owner.state in SHUTTING_DOWN_OR_TERMINATED]
+        if self._newcomers_ahead(newcomer) >= len({owner.id for owner in (*ending, *in_their_hooks)}):
+            return False  # those take all that comes
+        if ending:
             topic = Topic.VOLUME
-        elif in_their_hooks:
+        else:
             topic = Topic.HOOK
             limit += UNHEALTHY_HOOK_WAIT * any(owner.unhealthy for owner in in_their_hooks)
-        else:
-            return False
         since = self.waiting_since.setdefault((newcomer.id, newcomer.boot, topic), self.now)
         return self.now - since < limit
+
+    def _newcomers_ahead(self, newcomer: Machine) -> int:
+        waiting = (self.machines[name] for name in self.attaching)
+        queue = (each for each in waiting if each.up and not each.terminating and each.zone == newcomer.zone)
+        return sum((each.launched_at, each.id) > (newcomer.launched_at, newcomer.id) for each in queue)
 
     def _releases_after_its_hook(self, owner: Machine) -> bool:
         is_terminating = (owner.lifecycle or "").startswith("Terminating")
