@@ -151,9 +151,10 @@ def _steps_for_intact_members(with_data: Sequence[Report]) -> Advice:
 def _blocking_damage(with_data: Sequence[Report]) -> list[Report]:
     """Return the reports whose damage needs an operator: all damaged files, and bad databases without a quorum."""
     # A member with a bad database joins again by itself, once the other voters have formed a quorum. They can if the
-    # undamaged members that are not parked are a majority of the voters in some undamaged member's list.
-    sound = [report for report in with_data if report.data is ReportedData.INTACT and not report.bad_database]
-    can_vote = {report.member_id for report in sound if not report.parked}
+    # undamaged members that are not parked are a majority of the voters in the list of one of them.
+    undamaged = (report for report in with_data if report.data is ReportedData.INTACT and not report.bad_database)
+    sound = [report for report in undamaged if not report.parked]
+    can_vote = {report.member_id for report in sound}
     voter_sets = ({member.id for member in report.members if not member.is_learner} for report in sound)
     others_are_a_quorum = any(len(voters & can_vote) >= quorum_of(len(voters)) for voters in voter_sets if voters)
     return [

@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from agent.decide.recovery.loss import judge_loss
-from agent.decide.recovery.operator_steps import way_out
+from agent.decide.recovery.operator_steps import _blocking_damage, way_out
 from agent.model.bucket.generation import LeaderView, Report, ReportedData
 from agent.model.etcd.members import MemberEntry
 from tests.kit.examples import cluster as ex
-from tests.kit.examples.cluster import A, B, C, D
+from tests.kit.examples.cluster import A, B, C, D, E
 
 ENDED = ex.instance(C, ex.InstanceState.TERMINATED)
 NEVER_STARTED = MemberEntry(ex.voter(D).id, "", (ex.peer(D),), is_learner=True)
@@ -40,6 +40,14 @@ def test_voters_that_elect_no_leader_are_checked_before_the_shortest_log_is_excl
     longest = ex.data_report(A, B, C)
     shorter = ex.data_report(B, A, C, position=replace(longest.position, last_index=longest.position.last_index - 1))
     assert steps(longest, shorter) == [("repair", "i-a i-b", False), ("run", "recover --exclude i-b", True)]
+
+
+def test_a_parked_members_old_list_does_not_hide_a_bad_database() -> None:
+    voters = (A, B, C, D, E)
+    sound = [ex.data_report(name, *(other for other in voters if other != name)) for name in (C, D)]
+    bad = ex.data_report(A, B, C, D, E, bad_database=True)
+    parked = ex.data_report(B, C, D, parked=True, running=False)
+    assert _blocking_damage([bad, parked, *sound]) == [bad]
 
 
 def test_a_parked_member_is_neither_checked_nor_excluded_for_a_missing_leader() -> None:
