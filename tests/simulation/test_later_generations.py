@@ -79,13 +79,16 @@ def test_an_interrupted_stop_brings_that_cluster_back(begin: Callable[[], Scene]
 
 
 def test_a_stop_does_not_make_the_agents_follow_a_forged_record() -> None:
-    """The stop's alarm makes them read the records. They would fence the members whose locks are to be read."""
+    """The stop's alarm makes them read the records. They would fence the members whose accounts are to be read."""
     scene = after_a_restore()
     site = scene.sites.old
     site.store("generations/000004.json", replace(site.newest(), generation=4, token="forged").to_json())
 
-    done = Process(scene.sites, "ann").run(site, *scene.words, "--keep-locks", "--keep-accounts")
+    refused = Process(scene.sites, "ann").run(site, *scene.words, "--keep-locks", "--keep-accounts")
+    assert refused.code == 1
+    assert not refused.writes
+
+    done = Process(scene.sites, "ann").run(site, *scene.words, "--no-keep-locks", "--keep-accounts")
     assert done.code == 0, done.screen.getvalue()
     assert "etcd" not in done.writes
-    assert site.newest().provenance.kept_locks
     assert [lineage.token for lineage in serving(scene.sites)] == [site.records[5].token]

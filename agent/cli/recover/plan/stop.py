@@ -11,7 +11,7 @@ And kept keys, such as locks, are copied when they can no longer change. If neit
 
 The stop's alarm needs etcd's role root, and so does a member's snapshot. If etcd refuses that login, nothing is
 stopped, and a plan is refused if it is for `--at`, or keeps anything. With `--as-of`, nothing is stopped either while
-the agents have yet to notice a later record.
+the agents have yet to notice a later record, and a plan that keeps keys is refused.
 
 The caller finds the cluster with `cluster_to_stop`, and asks `points.why_not_archived`. If that finds no reason, it
 tries the log archive itself. It then passes the result to `with_stop`.
@@ -26,6 +26,8 @@ from agent.cli.recover.plan.points import deletes_go_on
 from agent.cli.recover.plan.report import RecoveryReport, living_cluster, present_generation
 from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.model.etcd.cluster import Membership
+
+WITHOUT_KEPT_KEYS = "pass --no-keep-locks and no other --keep flag"
 
 
 def cluster_to_stop(plan: RecoveryPlan, facts: RecoveryReport) -> Membership | None:
@@ -55,19 +57,22 @@ def with_stop(
     if members is None:
         return plan
 
+    # The stop's alarm makes the agents read the records. For a later one, which may be forged, they would fence their
+    # members at once. The stop would then fail, and no member would be left to read the locks and accounts from.
+    if facts.live is not None and facts.live.followed_generation > (present_generation(facts) or 0):
+        why = f"the agents would at once follow the untrusted record of generation {facts.live.followed_generation}"
+        if keep:  # a lock could change hands after it was read
+            way = f"To restore without a stop, stop the clients, and {WITHOUT_KEPT_KEYS}"
+            return Refusal(f"kept keys need a stop of the writes, but {why}. {way}")
+        warning = f"the writes cannot be stopped first: {why}"
+        return replace(plan, warnings=(*plan.warnings, warning))
+
     # An attacker may have changed root's password. That must not block the restore that undoes the change.
     if no_login is not None:
         if way := _way_without_a_login(plan, keep, keeps_accounts=keeps_accounts):
             return Refusal(f"{needs_root(no_login)}. To restore without a stop, stop the clients, and {way}")
         warnings = (*plan.warnings, f"the writes cannot be stopped first: {no_login}")
         return replace(plan, undo=plan.undo and plan.undo.without_archive(), warnings=warnings)
-
-    # The stop's alarm makes the agents read the records. For a later one, which may be forged, they would fence their
-    # members at once. The stop would then fail, and no member would be left to read the locks and accounts from.
-    if facts.live is not None and facts.live.followed_generation > (present_generation(facts) or 0):
-        why = f"the agents would at once follow the untrusted record of generation {facts.live.followed_generation}"
-        warning = f"the writes cannot be stopped first: {why}. Stop the clients, or a lock may change hands unseen"
-        return replace(plan, warnings=(*plan.warnings, warning))
 
     # Without the log archive, the undo must go through quarantine/. If the archive is broken, so may be what the stop
     # needs, and only kept keys are worth that risk.
@@ -98,7 +103,7 @@ def _way_without_a_login(plan: RecoveryPlan, keep: KeptKeys, *, keeps_accounts: 
     if plan.source.needs_archive:
         steps.append(f"name the result of `snapshot take {plan.source.option}` with --from")
     if keep:
-        steps.append("pass --no-keep-locks and no other --keep flag")
+        steps.append(WITHOUT_KEPT_KEYS)
     if keeps_accounts:
         steps.append("pass --no-keep-accounts, which may give revoked rights back")
     return ", and ".join(steps)

@@ -63,9 +63,14 @@ def test_a_stop_that_may_name_the_wrong_generation_does_not_promise_to_end_delet
 
 
 def test_nothing_is_stopped_while_the_agents_would_follow_a_later_record() -> None:
-    plan = stopping(as_of_before(newest_record=3, followed_generation=3))
+    facts = as_of_before(newest_record=3, followed_generation=3)
+    plan = with_stop(planned(living()), facts, None, KeptKeys(), no_login="no root", keeps_accounts=False)
     assert plan.stops is None
-    assert "Stop the clients" in text_of(plan)
+    assert "follow the untrusted record of generation 3" in text_of(plan)
+
+
+def test_no_lock_is_kept_of_a_cluster_that_cannot_be_stopped() -> None:
+    assert "pass --no-keep-locks" in stopping(as_of_before(newest_record=3, followed_generation=3)).why
 
 
 def test_the_revisions_of_a_later_generation_do_not_count_as_those_of_the_backups() -> None:
