@@ -60,9 +60,10 @@ class Lack:
         return Refused(f"{asked} cannot be reached: {self}", UnknownReason.OURS)
 
 
-def lack_at_a_time(reasons: tuple[str, ...], option: str) -> Lack | None:
-    """Return the lack of the state that a time has selected, or None without a reason. `option` names it exactly."""
-    return Lack("; ".join(reasons), f"The state before those writes is {option}") if reasons else None
+def lack_at_a_time(reasons: tuple[str, ...], selector: str) -> Lack | None:
+    """Return the lack of the state that a time has selected, or None without a reason. `selector` is its name."""
+    advice = f"To accept the state before those writes, name {selector} in place of the time"
+    return Lack("; ".join(reasons), advice) if reasons else None
 
 
 def unrecorded_backups(

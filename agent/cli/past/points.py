@@ -206,6 +206,6 @@ def gap_warnings(
     is_unbroken = not warnings  # so far, there is one only for damage or a gap
     goes_on_soon = following is not None and is_unbroken and following.at - point.time <= CLEARLY_AFTER
     if ahead and not goes_on_soon:
-        warnings.append(f"{missing} are missing: `--from {max(ahead)}` is nearer to it")
+        warnings.append(f"{missing} are missing: the snapshot {max(ahead)} is nearer to it")
 
     return tuple(warnings)

@@ -300,7 +300,7 @@ class States:
         """Open what `named` does. If that may lack writes, do not refuse, but provide it with its lack."""
         if isinstance(chosen, NamedSnapshot):
             with self.snapshots.download(self.snapshots.resolve(chosen)) as (manifest, file):
-                yield Copy(manifest, file, manifest.end.index), lack_at_a_time(chosen.lacks, f"--from {manifest.name}")
+                yield Copy(manifest, file, manifest.end.index), lack_at_a_time(chosen.lacks, str(manifest.name))
             return
 
         lack = None
@@ -308,7 +308,7 @@ class States:
         def replay(tasks: ArchiveTasks, replayer: Replayer[ScratchDatabase]) -> Replay[ScratchDatabase]:
             nonlocal lack
             result, reached = reach(tasks, replayer, chosen)
-            lack = lack_at_a_time(reached.lacks, f"--from {reached.selector}")
+            lack = lack_at_a_time(reached.lacks, reached.selector)
             return self._finished(result, (warning for warning in reached.warnings if warning not in reached.lacks))
 
         with self._replayed(replay) as copy:

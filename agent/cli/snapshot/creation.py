@@ -150,7 +150,7 @@ def take(tasks: Tasks | SnapshotTasks, generation: GenerationNumber, expected_by
 def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
     """Store a replayed point in time as an imported snapshot, and print its manifest. Return the exit code."""
     reached = replayed.reached
-    if (lack := lack_at_a_time(reached.lacks, reached.option)) is not None:
+    if (lack := lack_at_a_time(reached.lacks, reached.selector)) is not None:
         raise lack.refusal(reached.asked)
 
     manifest = replayed.store()

@@ -184,7 +184,7 @@ def test_a_time_in_a_gap_of_the_archive_is_not_taken_for_the_state_before_it(key
     ):
         ran = keys.run(*words, then)
         assert (ran.code, ran.out) == (1, ""), words
-        (advised,) = re.findall(r"is --(?:at|from) (\d+)", ran.err)
+        (advised,) = re.findall(r"name (\d+) in place", ran.err)
     assert keys.values() == {}
     assert len(archive.store.listed()) == 1
 

@@ -209,7 +209,7 @@ def test_a_new_series_or_a_damaged_chunk_after_the_point_may_hide_writes() -> No
 
 @pytest.mark.parametrize("following", [None, LATE, ANEW])
 def test_a_snapshot_in_the_gap_is_offered(following: ChunkHeader | None) -> None:
-    assert f"`--from {BETWEEN}` is nearer" in gaps(following)
+    assert f"the snapshot {BETWEEN} is nearer" in gaps(following)
 
 
 def test_the_time_of_a_chunk_names_its_end_even_before_a_gap() -> None:
