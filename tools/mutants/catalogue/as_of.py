@@ -123,13 +123,13 @@ MUTANTS = (
         "as-of-wants-the-cluster-id-of-its-time",
         "A later generation is neither stopped nor read, so its locks and revoked rights go back.",
         LIVING,
-        never("living_cluster", "is_trusted"),
+        always("living_cluster", "is_trusted"),
     ),
     Mutant(
         "any-quorum-is-the-cluster-to-replace",
         "A replaced generation that still serves gives its outdated locks and accounts to the next one.",
         LIVING,
-        always("living_cluster", "is_trusted"),
+        never("living_cluster", "is_trusted"),
     ),
     Mutant(
         "a-mismatch-passes-for-silence",
