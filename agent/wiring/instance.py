@@ -35,7 +35,7 @@ from agent.host.disk import DataRoot
 from agent.host.supervisor import Supervisor
 from agent.interfaces import Clients, LogArchive, TlsProbe
 from agent.model.addresses import family_of
-from agent.model.aws.alarm import Metric
+from agent.model.aws.alarm import Metric, Urgency
 from agent.model.aws.parameters import clients_path
 from agent.model.bucket.publication import Publication
 from agent.model.faults import try_read
@@ -195,9 +195,9 @@ class InstanceWiring(Wiring):
     def notices(self) -> Notices:
         return Notices(self.background_objects())
 
-    def send_alarm_metric(self, needs_operator: bool) -> None:
+    def send_alarm_metric(self, urgency: Urgency) -> None:
         """Tell CloudWatch whether this cluster needs an operator."""
-        put_metric(self._background_session(), self.settings.cluster.name, Metric.NEEDS_OPERATOR, int(needs_operator))
+        put_metric(self._background_session(), self.settings.cluster.name, Metric.NEEDS_OPERATOR, urgency.value)
 
     def send_image_metric(self) -> None:
         """Tell CloudWatch that this instance's image is old."""

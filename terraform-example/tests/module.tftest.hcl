@@ -359,7 +359,12 @@ run "the_agents_alarm_needs_no_load_balancer" {
 
   assert {
     condition     = aws_cloudwatch_metric_alarm.needs_operator.treat_missing_data == "notBreaching" && aws_cloudwatch_metric_alarm.needs_operator.statistic == "Maximum"
-    error_message = "a healthy cluster sends nothing, and the 0 of doctor must not hide the 1 of an agent"
+    error_message = "one agent's 0 must not hide another's 1"
+  }
+
+  assert {
+    condition     = aws_cloudwatch_metric_alarm.urgent.treat_missing_data == "breaching" && aws_cloudwatch_metric_alarm.urgent.threshold == 1
+    error_message = "silence must raise the urgent alarm, and a warning must not"
   }
 
   assert {
@@ -952,6 +957,11 @@ run "a_site_that_is_not_needed_yet_has_no_instances_and_no_alarm_about_them" {
   assert {
     condition     = length(aws_cloudwatch_metric_alarm.no_quorum) + length(aws_cloudwatch_metric_alarm.member_missing) == 0
     error_message = "both would fire for good"
+  }
+
+  assert {
+    condition     = aws_cloudwatch_metric_alarm.urgent.treat_missing_data == "notBreaching"
+    error_message = "no agent runs, so silence is good"
   }
 }
 
@@ -1754,7 +1764,7 @@ run "an_address_gets_a_topic" {
 
   assert {
     condition = alltrue([
-      for alarm in concat(aws_cloudwatch_metric_alarm.no_quorum, aws_cloudwatch_metric_alarm.member_missing, values(aws_cloudwatch_metric_alarm.group), [aws_cloudwatch_metric_alarm.needs_operator]) :
+      for alarm in concat(aws_cloudwatch_metric_alarm.no_quorum, aws_cloudwatch_metric_alarm.member_missing, values(aws_cloudwatch_metric_alarm.group), [aws_cloudwatch_metric_alarm.needs_operator, aws_cloudwatch_metric_alarm.urgent]) :
       alarm.alarm_actions == toset([aws_sns_topic.alarms[0].arn, var.alarm_topic_arns[0]]) && alarm.ok_actions == alarm.alarm_actions
     ])
     error_message = "each alarm must go to both topics"

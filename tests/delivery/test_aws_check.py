@@ -151,16 +151,17 @@ def events_in(report: str) -> list[str]:
 
 @contextmanager
 def evaluating_alarms(lab: Lab) -> Iterator[None]:
-    """Keep each alarm `needs-operator` standing while its metric has a recent 1. AWS would wait for twelve."""
+    """Judge each alarm on the metric NeedsOperator by its last 90 s. AWS would wait for twelve minutes."""
     cloudwatch = lab.aws("cloudwatch")
     has_ended = threading.Event()
 
     def evaluate() -> None:
         for described in cloudwatch.describe_alarms()["MetricAlarms"]:
             name = described["AlarmName"]
-            if name.endswith("-needs-operator"):
+            if described.get("MetricName") == "NeedsOperator":
                 values = Alarm(cloudwatch, name).values(within=timedelta(seconds=90))
-                state = "ALARM" if any(value > described["Threshold"] for value in values) else "OK"
+                is_silent = not values and described["TreatMissingData"] == "breaching"
+                state = "ALARM" if is_silent or any(value > described["Threshold"] for value in values) else "OK"
                 cloudwatch.set_alarm_state(AlarmName=name, StateValue=state, StateReason="evaluated by the test")
 
     def keep_evaluating() -> None:
@@ -182,6 +183,7 @@ def test_the_alarm_can_be_checked_alone(lab: Lab, tmp_path: Path) -> None:
         report = report_of(lab, tmp_path, 0, "--only=alarm", TF_VAR_load_balancer="false")
     assert f"| {Assumption.SENDS} | not tried (passed on the emulator) |" in report
     assert f"| {Assumption.ALARMS} | not tried (passed on the emulator) |" in report
+    assert f"| {Assumption.SILENCE} | not tried (passed on the emulator) |" in report
 
 
 def test_it_lives_its_whole_life_and_leaves_nothing(lab: Lab, tmp_path: Path) -> None:

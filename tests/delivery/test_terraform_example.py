@@ -198,6 +198,8 @@ def test_the_price_is_that_of_what_it_makes(applied: Terraform) -> None:
         "Network Load Balancer": len(made(applied, "aws_lb")),
         "KMS key": len(made(applied, "aws_kms_key")),
         "metrics in CloudWatch alarms": metrics,
+        "metric of the agents": 1,
+        "agents' calls to CloudWatch": group["desired_capacity"],
         "log archive": int("archive_interval" not in applied.outputs()["config_toml"]),
     }
 

@@ -8,8 +8,9 @@ import pytest
 
 from agent.aws.bucket_lifecycle import harmful_rules
 from agent.aws.permissions import Holder, policy
+from agent.cli.doctor.alarm_delivery import Expected
 from agent.cli.iam_policy import with_its_family
-from agent.model.aws.alarm import ALARM_ON, ALARM_TAG, DIMENSION, NAMESPACE, Metric
+from agent.model.aws.alarm import ALARM_ON, ALARM_TAG, DIMENSION, NAMESPACE
 from agent.model.aws.fleet import MODULES_TAG
 from agent.settings import loading
 from agent.settings.schema import AwsOptions, Settings
@@ -160,14 +161,14 @@ def test_the_launch_template_gives_volumes_the_tag_that_the_operators_policy_ask
     assert f"{MODULES_TAG} = var.name" in block
 
 
-@pytest.mark.parametrize("metric", Metric)
-def test_an_alarm_reads_each_metric_that_the_groups_tag_asks_for(metric: Metric) -> None:
+@pytest.mark.parametrize("expected", Expected)
+def test_the_module_has_each_alarm_that_doctor_expects(expected: Expected) -> None:
     (alarm,) = re.findall(
-        rf'"{metric.name.lower()}" \{{.*?^\}}', (MODULE / "alarms.tf").read_text(), re.MULTILINE | re.DOTALL
+        rf'"{expected.name.lower()}" \{{.*?^\}}', (MODULE / "alarms.tf").read_text(), re.MULTILINE | re.DOTALL
     )
     arguments = dict(re.findall(r"^  (\w+) += (.*)$", alarm, re.MULTILINE))
     assert arguments["namespace"] == f'"{NAMESPACE}"'
-    assert arguments["metric_name"] == f'"{metric}"'
+    assert arguments["metric_name"] == f'"{expected.metric}"'
     assert arguments["dimensions"] == f"{{ {DIMENSION} = var.name }}"
     assert re.search(rf'key += "{ALARM_TAG}"\n +value += "{ALARM_ON}"', (MODULE / "group.tf").read_text())
     (entry,) = re.findall(r"docs/operate\.md#([a-z-]+)", arguments["alarm_description"])

@@ -1,13 +1,13 @@
-"""The metrics of the CloudWatch alarms `needs-operator` and `old-image`, on the production setup.
+"""The CloudWatch alarms `urgent`, `needs-operator` and `old-image`, on the production setup.
 
+The emulated CloudWatch stores data points, and the tests evaluate the module's rules on them. An alarm takes a quarter
+of an hour to fire. One test waits for that, and the others ask what stands if the last two minutes repeat.
 No test asks for `status` while it waits for the metric, because that would make the agents read more.
-Only AWS can show that the alarm then fires and clears: the emulated CloudWatch stores data points, and evaluates none.
 """
 
 import json
-import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime, timedelta
 from itertools import count
 
@@ -16,6 +16,7 @@ import pytest
 from agent.model.aws.alarm import DIMENSION, NAMESPACE, Metric
 from lab.client import Lab
 from lab.etcd import members
+from tests.kit.alarm_rules import Minutes, raised_during, standing_after
 from tests.kit.lab.group import refresh, wait_gone
 from tests.kit.lab.harness import stays, stop_agent, wait_until
 from tests.kit.lab.instance_role import RolePolicy
@@ -31,6 +32,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
 A_MINUTE_S = 65
 """Every agent has had its turn to send within this time."""
 ARRIVES_WITHIN_S = 240
+BOTH = {"needs-operator", "urgent"}
 PREFIX = "/app/no-longer-needed/"
 
 
@@ -45,60 +47,92 @@ def wait_sent(lab: Lab, status: int = 200) -> list[str]:
     return wait_until(lambda: senders(lab, since, status), ARRIVES_WITHIN_S, f"a PutMetricData with {status}", 1)
 
 
-def wait_tested(lab: Lab) -> None:
-    """Wait until each agent has sent the data point of its start."""
-    instances = {instance.id for instance in lab.instances()}
-    wait_until(lambda: instances <= set(senders(lab)), ARRIVES_WITHIN_S, "each agent's first data point", 1)
-
-
-def assert_stops(lab: Lab) -> None:
-    since = lab.last_call()
-    stays(lambda: not senders(lab, since, status=None), A_MINUTE_S, "no agent sends the metric", 2)
-
-
-def maxima(lab: Lab, metric: Metric = Metric.NEEDS_OPERATOR) -> list[float]:
-    """Return what the module's alarm would read."""
-    now = datetime.now(UTC).replace(second=0, microsecond=0)  # periods begin with the minute, as the alarm's do
+def maxima(lab: Lab, metric: Metric = Metric.NEEDS_OPERATOR) -> dict[datetime, float]:
+    """Return what the module's alarms would read, by the minute's start."""
     found = lab.aws("cloudwatch").get_metric_statistics(
         Namespace=NAMESPACE,
         MetricName=metric,
         Dimensions=[{"Name": DIMENSION, "Value": CLUSTER}],
-        StartTime=now - timedelta(hours=1),
-        EndTime=now + timedelta(minutes=2),
+        StartTime=this_minute() - timedelta(hours=1),
+        EndTime=this_minute() + timedelta(minutes=2),
         Period=60,
         Statistics=["Maximum"],
     )
-    return [point["Maximum"] for point in found["Datapoints"]]
+    return {point["Timestamp"]: point["Maximum"] for point in found["Datapoints"]}
+
+
+def this_minute() -> datetime:
+    return datetime.now(UTC).replace(second=0, microsecond=0)
+
+
+def minutes(lab: Lab, start: datetime) -> Minutes:
+    """Return the minutes from `start` on that have ended."""
+    ended = (this_minute() - start) // timedelta(minutes=1)
+    arrived = maxima(lab)
+    return [arrived.get(start + timedelta(minutes=number)) for number in range(ended)]
+
+
+def wait_heading_for(lab: Lab, alarms: set[str]) -> None:
+    """Wait for two minutes in a row that leave just these alarms standing, if they repeat."""
+    start = this_minute()
+
+    def has_them() -> bool:
+        last = minutes(lab, start)[-2:]
+        return len(last) == 2 and last[0] == last[1] and standing_after([*last] * 10) == alarms
+
+    wait_until(has_them, ARRIVES_WITHIN_S + 120, f"data points that raise {sorted(alarms) or 'no alarm'}", 2)
+
+
+@contextmanager
+def without_a_route(lab: Lab) -> Iterator[None]:
+    """Let AWS answer no instance. The members still reach each other."""
+    with ExitStack() as faults:
+        for instance in lab.instances():
+            faults.enter_context(lab.injecting(caller=instance.id, hang=True))
+        yield
 
 
 def wait_without_problems(lab: Lab) -> None:
     wait_until(lambda: sample(lab, "problem") == 0, ARRIVES_WITHIN_S, "every agent to see no problem", 1)
 
 
-def test_a_full_database_sends_it_until_the_repair(make_production) -> None:
+@pytest.mark.tier("release")
+@pytest.mark.timeout(1800)
+def test_a_lost_route_to_aws_raises_the_urgent_alarm(make_production) -> None:
+    lab = make_production().lab
+    wait_sent(lab)
+    start = this_minute()
+    with without_a_route(lab):
+        wait_until(lambda: standing_after(minutes(lab, start)), 16 * 60, "an alarm", 5)
+        assert raised_during(minutes(lab, start)) == {"urgent"}
+    wait_sent(lab)
+
+
+def test_stopped_agents_raise_the_urgent_alarm(make_production) -> None:
+    lab = make_production().lab
+    wait_sent(lab)
+    for instance in lab.instances():
+        stop_agent(lab, instance)
+    wait_heading_for(lab, {"urgent"})
+
+
+def test_a_standing_warning_hides_no_full_database(make_production) -> None:
     production = make_production(merged(QUICKER, {"etcd": {"quota_backend_bytes": 32 << 20}}))
     lab, numbers = production.lab, count()
+    lab.aws("autoscaling").suspend_processes(AutoScalingGroupName=CLUSTER, ScalingProcesses=["ReplaceUnhealthy"])
+    for instance in lab.instances():  # its agent then reads the group now, and not within the hour
+        production.type_on(instance.id, "etcd-asg-agent status")
+    wait_heading_for(lab, {"needs-operator"})
+
     leader = roles(lab).leader
     while "NOSPACE" not in succeeded(lab.etcdctl("alarm", "list", f"--user={OBSERVER}:{OBSERVER}")):
         for _ in range(10):
             members.put(leader.address, f"{PREFIX}{next(numbers)}", "x" * 100_000, 20, lab.tls)
-
-    wait_until(lambda: 1 in maxima(lab), ARRIVES_WITHIN_S, "a 1", 1)
-    time.sleep(30)  # between two turns
-    since = lab.last_call()
-    time.sleep(60)
-    (sender,) = senders(lab, since)
-
-    stop_agent(lab, lab.instance(sender))
-    assert sender not in wait_sent(lab)
-    lab.start_agent(sender)
-    wait_until(lambda: sender in wait_sent(lab), ARRIVES_WITHIN_S, "the restarted agent's test")
+    wait_heading_for(lab, BOTH)
 
     block = joined(blocks_to_run("operate.md#the-database-is-full"))
     production.type(block.filled({"/no-longer-needed/": PREFIX}))
-    production.wait_healthy()
-    wait_without_problems(lab)
-    assert_stops(lab)
+    wait_heading_for(lab, {"needs-operator"})
 
 
 @contextmanager
@@ -111,45 +145,49 @@ def denying_backups(lab: Lab) -> Iterator[None]:
     role.put(before)
 
 
-def test_denied_backups_send_it_until_the_repair(make_production) -> None:
+def test_denied_backups_raise_both_until_the_repair(make_production) -> None:
     lab = make_production().lab
-    wait_tested(lab)
     with Writer(lab):
         with denying_backups(lab):
-            wait_sent(lab)
-            time.sleep(30)  # between two turns
-            since = lab.last_call()
-            wait_until(lambda: senders(lab, since), A_MINUTE_S, "the next minute's data point", 1)
-        wait_without_problems(lab)
-        assert_stops(lab)
+            wait_heading_for(lab, BOTH)
+        wait_heading_for(lab, set())
 
 
-def test_a_forming_a_refresh_and_a_replacement_do_not_raise_it(make_production) -> None:
+def test_a_forming_a_refresh_and_a_replacement_raise_neither(make_production) -> None:
     """The replacement takes over two minutes. A problem of a few seconds may meet an agent's turn, but not two."""
     production = make_production(merged(QUICKER, {"timing": {"join_timeout": "2m", "volume_wait": "10m"}}))
     lab = production.lab
-    before = sum(maxima(lab))
+    wait_sent(lab)
+
+    def breaching() -> int:
+        return sum(value > 0 for value in maxima(lab).values())
+
+    before = breaching()
     assert before <= 1, "the forming"
 
     refresh(lab)
     production.wait_healthy()
-    assert sum(maxima(lab)) <= before + 1, "the refresh"
+    assert breaching() <= before + 1, "the refresh"
 
-    lost = roles(lab).one
+    # The lab's refresh is so fast that it may end each instance before its first turn. So only now no minute may lack.
+    wait_sent(lab)
+    lost, whole_since = roles(lab).one, this_minute()
     lab.change(pace={"replacement_s": 2 * A_MINUTE_S})
-    before = sum(maxima(lab))
+    before = breaching()
     lab.terminate(lost.id)
     wait_gone(lab, lost)
     wait_until(lambda: sample(lab, "problem"), 60, "the agents to miss the member", 1)
     production.wait_healthy()
-    assert sum(maxima(lab)) <= before + 1, "the replacement"
+    assert breaching() <= before + 1, "the replacement"
+    assert None not in minutes(lab, whole_since)
+    assert raised_during(minutes(lab, min(maxima(lab)))) == set()
 
 
 @pytest.mark.tier("release")
 def test_an_old_image_is_a_note_and_sends_only_its_own_metric(make_production) -> None:
     production = make_production(image_age_days=91)
     lab = production.lab
-    wait_until(lambda: 1 in maxima(lab, Metric.OLD_IMAGE), ARRIVES_WITHIN_S, "the metric OldImage", 1)
+    wait_until(lambda: 1 in maxima(lab, Metric.OLD_IMAGE).values(), ARRIVES_WITHIN_S, "the metric OldImage", 1)
     wait_without_problems(lab)
 
     on_an_instance = production.type_on(lab.instances()[0].id, "etcd-asg-agent status --check")
@@ -168,20 +206,17 @@ def needing_an_operator(lab: Lab, since: int) -> list[dict]:
     return [point for point in points if point["MetricName"] == Metric.NEEDS_OPERATOR and point["Value"]]
 
 
-def test_each_agent_tests_it_at_its_start_and_status_names_a_failure(make_production) -> None:
+def test_status_names_agents_that_cannot_send(make_production) -> None:
     production = make_production()
     lab, role = production.lab, RolePolicy(production.lab)
-    wait_tested(lab)
-    restarted, other, _ = lab.instances()
+    other = lab.instances()[0]
     current = role.statements()
 
     def shown() -> str:
         return production.type_on(other.id, "etcd-asg-agent status --check || echo the check failed")
 
     role.put([statement for statement in current if statement["Sid"] != "RaiseAlarm"])
-    stop_agent(lab, restarted)
-    lab.start_agent(restarted.id)
-    named = f"Healthy, but {restarted.id} cannot raise the CloudWatch alarm"
+    named = "Healthy, but 3 agents cannot raise the CloudWatch alarm"
     wait_until(lambda: named in shown(), ARRIVES_WITHIN_S, "status to name the failure", 2)
     assert "RaiseAlarm" in shown()
     assert "the check failed" not in shown()
@@ -190,7 +225,6 @@ def test_each_agent_tests_it_at_its_start_and_status_names_a_failure(make_produc
 
     role.put(current)
     wait_until(lambda: "CloudWatch" not in shown(), ARRIVES_WITHIN_S, "the retry", 2)
-    assert_stops(lab)
 
 
 def test_without_the_right_and_without_cloudwatch_nothing_is_disturbed(make_production) -> None:
@@ -204,9 +238,9 @@ def test_without_the_right_and_without_cloudwatch_nothing_is_disturbed(make_prod
         findings = json.loads(shown[shown.index("{") :])["findings"]
         return next(each for each in findings if each["check"] == "alarm")
 
-    role.without("RaiseAlarm")
     for each in (cast.leader, cast.other):  # so that one agent is left to send
         stop_agent(lab, each)
+    role.without("RaiseAlarm")
     assert wait_sent(lab, 403) == [cast.one.id]
     assert "RaiseAlarm" in doctor()["found"]
 
@@ -221,6 +255,5 @@ def test_without_the_right_and_without_cloudwatch_nothing_is_disturbed(make_prod
     assert cast.one.log.read_text().count("the alarm's metric cannot be sent") == 1
 
     assert doctor()["level"] == "ok"
-    assert maxima(lab) != []
     assert wait_sent(lab) == [cast.one.id]
-    assert 1 in maxima(lab)
+    assert 2 in maxima(lab).values()

@@ -4,22 +4,11 @@ import json
 import re
 import subprocess
 
-from tests.kit.checkout import ROOT
+from tests.kit.alarm_rules import MODULE, TERMS, arguments, modules_alarms
 from tests.kit.manual.pages import blocks_to_run
 
-MODULE = ROOT / "terraform-example" / "modules" / "etcd-cluster"
 ON_THE_PAGE = {"${aws_s3_bucket.this.arn}": "arn:aws:s3:::acme-etcd", "${local.root}": "prod/"}
 ONLY_WITH_OBJECT_LOCK = "LocksHoldForAdministrators"
-
-TERMS = (
-    "namespace", "metric_name", "statistic", "comparison_operator", "threshold", "period", "evaluation_periods",
-    "datapoints_to_alarm", "treat_missing_data",
-)  # fmt: skip
-
-
-def arguments(hcl):
-    """Return the text of each argument in these lines of Terraform, also in nested blocks."""
-    return dict(re.findall(r"^ +(\w+) += (.*)$", hcl, re.MULTILINE))
 
 
 def modules_statements():
@@ -43,23 +32,6 @@ def test_the_bucket_has_the_modules_policy():
     (policy,) = re.findall(r"cat >bucket-policy.json <<'END'\n(.*?)\nEND", block.script, re.DOTALL)
     expected = [each for each in modules_statements() if each["Sid"] != ONLY_WITH_OBJECT_LOCK]
     assert json.loads(policy)["Statement"] == expected
-
-
-def modules_alarms():
-    """Return each alarm's `TERMS`, by the end of its name. Some alarms take values from their entry in `locals`."""
-    text = (MODULE / "alarms.tf").read_text()
-    entries = dict(re.findall(r"^    ([a-z-]+) = \{\n(.*?)^    \}", text, re.MULTILINE | re.DOTALL))
-    resources = dict(
-        re.findall(r'^resource "aws_cloudwatch_metric_alarm" "(\w+)"(.*?)^\}', text, re.MULTILINE | re.DOTALL)
-    )
-
-    alarms = {}
-    for name in {*entries, *(resource.replace("_", "-") for resource in resources)} - {"group"}:
-        given = arguments(resources.get(name.replace("-", "_"), resources["group"]))
-        entry = arguments(entries.get(name, ""))
-        terms = {term: given[term] for term in TERMS if term in given}
-        alarms[name] = {term: entry.get(value.rpartition(".")[2], value).strip('"') for term, value in terms.items()}
-    return alarms
 
 
 def pages_alarms():

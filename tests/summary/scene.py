@@ -15,7 +15,7 @@ from agent.aws.permissions import Feature, Scope, statements_for
 from agent.daemon.healing_check import HealingCheck
 from agent.daemon.summary.clients import SummaryClients
 from agent.daemon.summary.summariser import Summariser
-from agent.model.aws.fleet import InstanceState
+from agent.model.aws.fleet import Group, InstanceState
 from agent.model.aws.prerequisites import GroupLaunch, Prerequisites
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import Decision, NoAction, Outcome, Result
@@ -93,6 +93,13 @@ class Scene:
 
     def passes(self, seconds: float) -> None:
         self.aws.sim.skip(seconds)
+
+    def reads_alarm_tag(self, name: InstanceId, *, is_on: bool) -> None:
+        """Let this agent play a round in which it reads the group."""
+        self.passes(1)
+        self.listing = replace(self.listing, groups=(Group("group", 3, has_alarm=is_on),))
+        example = ex.a_healthy_three(name).seeing(fleet=self.listing)
+        self.plays(replace(example, memory=replace(example.memory, ec2=type(example.memory.ec2)())))
 
     def loses(self, name: InstanceId, state: InstanceState = InstanceState.STOPPED) -> None:
         self.answers[name], self.states[name] = ex.SILENT, AgentState.UNKNOWN

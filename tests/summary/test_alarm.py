@@ -1,7 +1,6 @@
-"""Which problems raise the CloudWatch alarm, and which agent sends its metric. No operator looks at these summaries."""
+"""Which problems raise the CloudWatch alarm, and what each agent sends. No operator looks at these summaries."""
 
 import logging
-import threading
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -9,23 +8,23 @@ from functools import partial
 import pytest
 
 from agent.daemon.alarm_sender import AlarmSender, pause_after
-from agent.model.aws.fleet import Group, InstanceState
-from agent.model.containment import reraise
+from agent.model.aws.fleet import InstanceState
 from agent.model.decision.advice import repair, wait
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import Denial, UnknownReason
-from agent.summary.alarm import OUTDATED_AFTER, SENDER_LAPSES_AFTER, alarming
+from agent.summary.alarm import OUTDATED_AFTER, alarming
 from agent.summary.problem_kinds import Alarm, Kind
-from agent.summary.values import AgentState, Health, Problem
-from agent.summary.views import Facts, SentMetric
+from agent.summary.values import Health, Problem
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.summary.scene import Scene
 
 FULL = ("memberID:12 alarm:NOSPACE ",)
 WAIT = wait("the agents", "repair it", timedelta(minutes=10))
+WARNING = Kind.AUTHORITY_DUE.problem("the CA expires in a year", degrades=False)
+REPLACEMENT = Kind.MEMBER_MISSING.problem("a member is silent").advising(WAIT)
 
 
 def counts(scene: Scene, problem: Problem) -> bool:
@@ -92,18 +91,11 @@ class Agents:
         self.scene = scene
         self.cut_off: set[InstanceId] = set()
         self.error: CallError = Unavailable(UnknownReason.TIMEOUT, "no answer")  # for those instances
-        self.zeros: list[InstanceId] = []  # who has sent a 0, in all minutes
-        self._sent: list[InstanceId] = []
+        self._sent: dict[InstanceId, int] = {}
         self._senders: dict[InstanceId, AlarmSender] = {}
 
-    def read_tag(self, name: InstanceId, *, is_on: bool) -> None:
-        self.scene.passes(1)
-        self.scene.listing = replace(self.scene.listing, groups=(Group("group", 3, has_alarm=is_on),))
-        example = ex.a_healthy_three(name).seeing(fleet=self.scene.listing)
-        self.scene.plays(replace(example, memory=replace(example.memory, ec2=type(example.memory.ec2)())))
-
-    def minute(self) -> list[InstanceId]:
-        """Let a minute pass, with the summaries of a healthy cluster. Return the instances that have sent a 1."""
+    def minute(self) -> dict[InstanceId, int]:
+        """Let a minute pass, with the summaries of a healthy cluster. Return the value that each agent has sent."""
         running = [each for each in self.scene.agents if each not in self.scene.states]
         for _ in range(2):
             self.scene.passes(30)
@@ -111,37 +103,27 @@ class Agents:
                 self.scene.summary(name, watched=False)
         return self.turn(*running)
 
-    def turn(self, *names: InstanceId) -> list[InstanceId]:
-        self._sent = []
+    def turn(self, *names: InstanceId) -> dict[InstanceId, int]:
+        self._sent = {}
         for name in names:
             self._senders.setdefault(name, self._new_sender(name)).once()
-        return self._sent
-
-    def start(self, name: InstanceId) -> list[InstanceId]:
-        """Run a new sender up to its first pause. Return the instances that have sent a 1."""
-        self._sent = []
-        self.scene.summary(name, watched=False)
-        stopped = threading.Event()
-        stopped.set()
-        self._senders[name] = self._new_sender(name)
-        self._senders[name].run(stopped, reraise)
         return self._sent
 
     def _new_sender(self, name: InstanceId) -> AlarmSender:
         return AlarmSender(self.scene.agents[name], partial(self._send, name), lambda: self.scene.now)
 
-    def _send(self, name: InstanceId, needs_operator: bool) -> None:
+    def _send(self, name: InstanceId, value: int) -> None:
         self.scene.passes(0.01)
         if name in self.cut_off:
             raise self.error
-        (self._sent if needs_operator else self.zeros).append(name)
+        self._sent[name] = value
 
 
 @pytest.fixture
 def agents(scene: Scene) -> Agents:
     """The database is full, and only the leader's agent has read the group's tag."""
     found = Agents(scene)
-    found.read_tag(A, is_on=True)
+    scene.reads_alarm_tag(A, is_on=True)
     scene.reports(A, errors=FULL)
     return found
 
@@ -149,46 +131,29 @@ def agents(scene: Scene) -> Agents:
 @pytest.fixture
 def healthy(scene: Scene) -> Agents:
     found = Agents(scene)
-    found.read_tag(A, is_on=True)
+    scene.reads_alarm_tag(A, is_on=True)
     return found
 
 
-def test_an_agent_sends_one_0_at_its_start(healthy: Agents) -> None:
-    assert healthy.start(B) == []
-    assert healthy.zeros == [B]
-    assert [healthy.minute() for _ in range(3)] == [[]] * 3
-    assert healthy.zeros == [B, A, C]
+def test_each_agent_of_a_healthy_cluster_sends_0_in_every_minute(healthy: Agents) -> None:
+    assert [healthy.minute() for _ in range(3)] == [{A: 0, B: 0, C: 0}] * 3
 
 
-def test_the_0_waits_for_the_tag(scene: Scene) -> None:
-    agents = Agents(scene)
-    agents.read_tag(A, is_on=False)
-    agents.start(B)
-    agents.minute()
-    assert agents.zeros == []
-
-    agents.read_tag(A, is_on=True)
-    agents.minute()
-    assert agents.zeros == [A, B, C]
-
-
-def test_an_agent_that_starts_during_a_problem_tests_with_a_1(agents: Agents) -> None:
-    agents.minute()
-    assert agents.start(A) == []
-    assert agents.minute() == [A, C]
-    assert len(agents.minute()) == 1
-    assert agents.zeros == []
-
-
-def test_no_0_is_sent_while_another_agent_raises_the_alarm(healthy: Agents) -> None:
-    scene = healthy.scene
-    scene.agents[C].learn(Facts(alarm_metric=SentMetric(scene.now, C)), scene.now)
-    healthy.start(B)
-    assert healthy.zeros == []
-
-    scene.passes(SENDER_LAPSES_AFTER.total_seconds())
-    healthy.turn(B)
-    assert healthy.zeros == [B]
+@pytest.mark.parametrize(
+    ("problems", "value"),
+    [
+        ([WARNING], 1),
+        ([WARNING, Kind.DATABASE_FULL.problem("full")], 2),
+        ([REPLACEMENT], 0),
+        ([REPLACEMENT, WARNING], 1),
+    ],
+)
+def test_only_a_problem_that_needs_an_operator_and_degrades_is_urgent(
+    healthy: Agents, problems: list[Problem], value: int
+) -> None:
+    summary = healthy.scene.summary(watched=False)
+    healthy.scene.agents[summary.instance].summary = replace(summary, problems=tuple(problems))
+    assert healthy.turn(summary.instance) == {summary.instance: value}
 
 
 @pytest.mark.parametrize(
@@ -201,9 +166,9 @@ def test_no_0_is_sent_while_another_agent_raises_the_alarm(healthy: Agents) -> N
         (Unavailable(UnknownReason.OURS, "expired"), "has the error"),
     ],
 )
-def test_status_names_a_failing_0_until_a_retry_succeeds(healthy: Agents, error: CallError, step: str) -> None:
+def test_status_names_a_failing_call_until_a_retry_succeeds(healthy: Agents, error: CallError, step: str) -> None:
     healthy.cut_off, healthy.error = {C}, error
-    assert [healthy.minute() for _ in range(2)] == [[], []]
+    assert [healthy.minute() for _ in range(2)] == [{A: 0, B: 0}] * 2
     summary = healthy.scene.summary(B)
     assert summary.verdict.startswith(f"Healthy, but {C} cannot raise the CloudWatch alarm: ")
     assert step in summary.todo
@@ -211,8 +176,7 @@ def test_status_names_a_failing_0_until_a_retry_succeeds(healthy: Agents, error:
     assert healthy.scene.exported() == set()
 
     healthy.cut_off = set()
-    healthy.minute()
-    assert healthy.zeros == [A, B, C]
+    assert healthy.minute() == {A: 0, B: 0, C: 0}
     assert healthy.scene.summary(B).problems == ()
 
 
@@ -220,55 +184,41 @@ def test_without_the_tag_a_failure_is_no_problem(healthy: Agents) -> None:
     healthy.cut_off = {A, B, C}
     healthy.minute()
     assert "3 agents cannot raise" in healthy.scene.summary().verdict
-    healthy.read_tag(A, is_on=False)
+    healthy.scene.reads_alarm_tag(A, is_on=False)
     assert healthy.scene.summary().problems == ()
 
 
 def test_without_the_tag_nothing_is_sent(agents: Agents) -> None:
     assert agents.minute()
-    agents.read_tag(A, is_on=False)
-    assert agents.minute() == []
-    assert agents.minute() == []
+    agents.scene.reads_alarm_tag(A, is_on=False)
+    assert agents.minute() == {}
 
 
-def test_one_agent_goes_on_sending_until_the_repair(agents: Agents, caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.INFO, "agent.daemon")
-    assert agents.minute() == [A, B, C]
-    caplog.clear()
-    assert [agents.minute() for _ in range(5)] == [[C]] * 5
-    assert caplog.messages == []
-    agents.scene.reports(A)
-    assert agents.minute() == []
-
-
-@pytest.mark.parametrize("state", [AgentState.DOWN, AgentState.UNKNOWN, AgentState.OLDER])
-def test_another_agent_takes_over_after_one_minute(agents: Agents, state: AgentState) -> None:
-    agents.minute()
-    assert agents.minute() == [C]
-    for name in (A, B):
-        agents.scene.summary(name, watched=False)  # they hear of its last data point
-    agents.scene.states[C] = state
-    assert [agents.minute() for _ in range(3)] == [[], [A, B], [B]]
-
-
-def test_an_agent_that_cannot_send_warns_once_and_keeps_no_other_from_it(
+def test_a_full_database_is_urgent_until_the_repair_and_is_logged_once(
     agents: Agents, caplog: pytest.LogCaptureFixture
 ) -> None:
+    caplog.set_level(logging.INFO, "agent.daemon")
+    assert [agents.minute() for _ in range(3)] == [{A: 2, B: 2, C: 2}] * 3
+    agents.scene.reports(A)
+    assert agents.minute() == {A: 0, B: 0, C: 0}
+    assert caplog.messages == ["the alarm's metric is sent"] * 3
+
+
+def test_an_agent_that_cannot_send_warns_once(agents: Agents, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.WARNING, "agent.daemon")
-    agents.minute()
     agents.cut_off = {B, C}
-    assert [agents.minute() for _ in range(4)] == [[], [A], [A], [A]]
+    assert [agents.minute() for _ in range(3)] == [{A: 2}] * 3
     assert caplog.messages == ["the alarm's metric cannot be sent"] * 2
 
 
 def test_an_outdated_summary_sends_nothing(agents: Agents) -> None:
     agents.minute()
     agents.scene.passes(OUTDATED_AFTER.total_seconds() + 1)
-    assert agents.turn(A, B, C) == []
+    assert agents.turn(A, B, C) == {}
 
 
 def test_an_agent_without_a_summary_sends_nothing(agents: Agents) -> None:
-    assert agents.turn(A) == []
+    assert agents.turn(A) == {}
 
 
 def test_an_instance_without_a_row_sends_nothing(agents: Agents) -> None:
@@ -276,7 +226,7 @@ def test_an_instance_without_a_row_sends_nothing(agents: Agents) -> None:
     scene.plays(ex.a_healthy_three(A).seeing(me=ex.me(D)))
     assert alarming(scene.summary(D, watched=False))
     assert not scene.agents[D].is_listed()
-    assert agents.turn(D) == []
+    assert agents.turn(D) == {}
 
 
 @pytest.mark.parametrize(("second", "pause"), [(0, 90), (29.9, 60.1), (30, 60), (37, 53), (59, 31)])

@@ -17,7 +17,6 @@ from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.summary import wording
 from agent.summary.alarm import alarming
-from agent.summary.views import AlarmTag, Facts
 from agent.telemetry.gauges import SUMMARY_GAUGES
 from tests.kit.checkout import ROOT
 from tests.kit.examples import cluster as ex
@@ -65,7 +64,7 @@ def gauge(summary):
 
 
 def asks_for_the_alarm(scene, name):
-    scene.agents[name].learn(Facts(alarm_tag=AlarmTag(scene.now + timedelta(seconds=1), is_on=True)), scene.now)
+    scene.reads_alarm_tag(name, is_on=True)
 
 
 def test_an_old_image_is_a_note_and_changes_no_verdict(scene):

@@ -115,6 +115,7 @@ def test_no_value_or_required_field_differs(released):
     current = run(CHECKOUT, "describe")
     earlier = run(released, "describe")
     del earlier["AgentView"]["properties"]["always_fences"]  # the last release sends it, but does not read it
+    del earlier["Facts"]["properties"]["alarm_metric"], earlier["SentMetric"]  # without it, each of its agents sends
     for name, schema in earlier.items():
         assert current[name].get("enum") == schema.get("enum"), name
         assert current[name].get("required") == schema.get("required"), name

@@ -36,7 +36,9 @@ PARTS = (
     Part("detailed monitoring (7 metrics an instance, 0.30 each)", 3, 7 * 0.30),
     Part("Network Load Balancer (0.0225 an hour, and 0.006 an NLCU of traffic)", 1, by_the_hour(0.0225)),
     Part("KMS key", 1, 1.00),
-    Part("metrics in CloudWatch alarms (0.10 each)", 7, 0.10),
+    Part("metrics in CloudWatch alarms (0.10 each)", 8, 0.10),
+    Part("metric of the agents (0.30 each)", 1, 0.30),
+    Part("agents' calls to CloudWatch (one a minute, 0.01 for 1,000)", 3, by_the_hour(60 * 0.01 / 1000)),
     Part("log archive (its requests to S3, if clients write in every second)", 1, 16.00),
 )
 

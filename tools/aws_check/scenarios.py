@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 from botocore.exceptions import ClientError
 
+from agent.model.aws.alarm import ALARM_ON, ALARM_TAG
 from lab.etcd.ledger import Write, absent
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import wait_until
@@ -30,6 +31,7 @@ from tools.aws_check.writes import PREFIX, Client, is_confined, lost_tail_s
 
 PATIENCE_S = 30 * 60
 STATUS_EVERY_S = 20
+BOTH_ALARMS = ("needs-operator", "urgent")
 APPLY = ("apply", "-input=false", "-no-color", "-auto-approve")
 WITHOUT_LUCK = 30
 """With one dead target of three, so many new connections in a row succeed once in 190,000 tries."""
@@ -198,23 +200,33 @@ def _leads_to_each_voter(cluster: Cluster) -> bool:
 
 
 def alarm(check: Check) -> None:
-    """Suspend a process of the group. That is a problem for an operator, but disturbs neither members nor clients."""
-    needs_operator = Alarm(check.aws.client("cloudwatch"), f"{check.name}-etcd-needs-operator")
+    """Suspend a process of the group, and then silence the agents. Neither disturbs the members or their clients."""
+    alarms = {name: Alarm(check.aws.client("cloudwatch"), f"{check.name}-etcd-{name}") for name in BOTH_ALARMS}
     autoscaling = check.aws.client("autoscaling")
     process = {"AutoScalingGroupName": check.name, "ScalingProcesses": ["ReplaceUnhealthy"]}
 
-    def is_in(state: str) -> bool:
+    def only_these_stand(*names: str) -> bool:
         check.command("status", "--cluster", check.name)  # the agents then read the group now, not within the hour
-        return needs_operator.state() == state
+        return all(each.state() == ("ALARM" if name in names else "OK") for name, each in alarms.items())
+
+    def set_tag(value: str) -> None:
+        tag = {"ResourceType": "auto-scaling-group", "ResourceId": check.name, "PropagateAtLaunch": False}
+        autoscaling.create_or_update_tags(Tags=[{**tag, "Key": ALARM_TAG, "Value": value}])
 
     with check.report.trying(Assumption.SENDS):
-        check.wait("an agent's 0 reaches CloudWatch", lambda: 0 in needs_operator.values(), 300)
-    with check.report.trying(Assumption.ALARMS), check.writing("alarm") as client:
-        check.wait("the alarm is OK", partial(is_in, "OK"), every_s=STATUS_EVERY_S)
-        check.step("suspend a process of the group", lambda: autoscaling.suspend_processes(**process))
-        check.wait("the alarm fires", partial(is_in, "ALARM"), every_s=STATUS_EVERY_S)
-        check.step("resume the process", lambda: autoscaling.resume_processes(**process))
-        check.wait("the alarm clears", partial(is_in, "OK"), every_s=STATUS_EVERY_S)
+        check.wait("an agent's 0 reaches CloudWatch", lambda: all(0 in each.values() for each in alarms.values()), 300)
+    with check.writing("alarm") as client:
+        with check.report.trying(Assumption.ALARMS):
+            check.wait("both alarms are OK", only_these_stand, every_s=STATUS_EVERY_S)
+            check.step("suspend a process of the group", lambda: autoscaling.suspend_processes(**process))
+            check.wait("needs-operator fires", partial(only_these_stand, "needs-operator"), every_s=STATUS_EVERY_S)
+            check.step("resume the process", lambda: autoscaling.resume_processes(**process))
+            check.wait("needs-operator clears", only_these_stand, every_s=STATUS_EVERY_S)
+        with check.report.trying(Assumption.SILENCE):
+            check.step("ask the agents to send nothing", partial(set_tag, "off"))
+            check.wait("urgent fires", partial(only_these_stand, "urgent"), every_s=STATUS_EVERY_S)
+            check.step("ask the agents to send again", partial(set_tag, ALARM_ON))
+            check.wait("urgent clears", only_these_stand, every_s=STATUS_EVERY_S)
     check.compare(client)
 
 

@@ -31,8 +31,9 @@ def page() -> Iterator[str]:
         yield bullets(_definition(rules[alert.name]) for alert in alerts)
     yield "## CloudWatch"
     yield (
-        "The [module](../tasks/terraform.md)'s alarm [`needs-operator`](../tasks/monitoring.md#without-prometheus) "
-        "covers most [problems of `status`](problems.md), and `old-image` is the equivalent of "
+        "The [module](../tasks/terraform.md)'s alarms "
+        "[`urgent` and `needs-operator`](../tasks/monitoring.md#without-prometheus) "
+        "cover most [problems of `status`](problems.md), and `old-image` is the equivalent of "
         "[EtcdImageOld](../operate.md#etcdimageold). Its other alarms need no running agent:"
     )
     alarms = (

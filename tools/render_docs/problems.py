@@ -16,7 +16,8 @@ and raises no alert.
 
 The column *alarm* says whether a problem counts for the CloudWatch alarm
 [`needs-operator`](../tasks/monitoring.md#without-prometheus). *With a step* means only while `status` advises a step.
-So it does not count while `status` says to wait, or that there is nothing to do."""
+So it does not count while `status` says to wait, or that there is nothing to do. A problem that counts also raises
+the alarm `urgent` while it degrades the cluster."""
 
 ALARMS = {Alarm.ALWAYS: "yes", Alarm.WITH_A_STEP: "with a step", Alarm.NEVER: "no"}
 

@@ -4,7 +4,7 @@ Users' own alarms rely on the names.
 """
 
 from dataclasses import dataclass
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 
 ALARM_TAG = "etcd-asg-agent:alarm"
 ALARM_ON = "on"
@@ -18,10 +18,18 @@ DIMENSION = "Cluster"
 
 
 class Metric(StrEnum):
-    """What the agents send, the most urgent first. A metric is 1 while its alarm should stand."""
+    """What the agents send, for the alarms."""
 
-    NEEDS_OPERATOR = "NeedsOperator"
-    OLD_IMAGE = "OldImage"
+    NEEDS_OPERATOR = "NeedsOperator"  # an `Urgency`
+    OLD_IMAGE = "OldImage"  # 1 while the image is old
+
+
+class Urgency(IntEnum):
+    """The values of the metric NeedsOperator."""
+
+    NONE = 0
+    WARNING = 1  # raises the alarm `needs-operator`, which may then stand for months
+    URGENT = 2  # also raises the alarm `urgent`, so that a standing warning hides no outage
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +39,8 @@ class MetricAlarm:
     name: str
     actions: tuple[str, ...]  # the ARNs that it notifies when it fires
     are_actions_enabled: bool = True
+    ignores_warnings: bool = False  # `Urgency.WARNING` is within its threshold
+    fires_without_data: bool = False
 
     @property
     def topics(self) -> tuple[str, ...]:

@@ -1,8 +1,8 @@
 """States that agents cannot send the metric of the CloudWatch alarm, and what to do about it.
 
 `daemon/alarm_sender.py` puts the `fault_of` its last failed call into the agent's view. `of_alarm_metric` turns the
-faults in all views into problems. These raise no alert: an account that relies on Prometheus may have no route to
-CloudWatch on purpose.
+faults in all views into problems. These raise no alert. If no agent can send, the missing data raises the alarm
+`urgent`.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-# Four alarms on CloudWatch's own metrics, which need no agent, and two on metrics that the agents send.
+# Four alarms on CloudWatch's own metrics, which need no agent, and three on metrics that the agents send.
 # docs/alerts.yaml includes the four with the same names and durations; a test keeps them equal.
 
 locals {
@@ -147,9 +147,9 @@ resource "aws_cloudwatch_metric_alarm" "group" {
   dimensions          = { AutoScalingGroupName = aws_autoscaling_group.this[each.value.group].name }
 }
 
-# An agent sends 1 in each minute in which `status` has a problem for an operator, and otherwise nothing.
-# Twelve minutes outlast the ten that a group may take to notice a hung instance. The other three allow for gaps, as
-# when another agent takes over the sending.
+# Each agent sends a value in every minute: 1 if `status` has a problem for an operator, 2 if such a problem also degrades
+# the cluster, and otherwise 0.
+# Twelve minutes outlast the ten that a group may take to notice a hung instance. The other three allow for gaps.
 resource "aws_cloudwatch_metric_alarm" "needs_operator" {
   alarm_name          = "${var.name}-etcd-needs-operator"
   alarm_description   = "The cluster needs an operator. Run etcd-asg-agent status --cluster ${var.name} --region ${local.region}, or status on an instance: it says what is wrong, and what to do. See docs/operate.md#the-alarm-needs-operator"
@@ -173,6 +173,26 @@ resource "aws_cloudwatch_metric_alarm" "needs_operator" {
       error_message = "The cluster's alarms would have no recipient, so failing backups could go unnoticed. Add one of these lines to the module's arguments:\n\n  alarm_email      = \"oncall@example.com\"\n  alarm_topic_arns = [\"ARN of your SNS topic\"]\n  alarm_topic_arns = [] # none, on purpose"
     }
   }
+}
+
+# An alarm sends a message only when its state changes, and a warning may keep needs-operator standing for months.
+# Missing data counts here, because agents that are stopped or cut off from AWS store no backup, and cannot say so.
+resource "aws_cloudwatch_metric_alarm" "urgent" {
+  alarm_name          = "${var.name}-etcd-urgent"
+  alarm_description   = "The cluster is degraded and needs an operator now, or no agent can be heard. Run etcd-asg-agent status --cluster ${var.name} --region ${local.region}, or status on an instance. If no data points arrive, backups may have stopped: check that the instances and their agents run, and run etcd-asg-agent doctor on one, which tests its route to AWS and its role. See docs/operate.md#the-alarm-urgent"
+  namespace           = "etcd-asg-agent"
+  metric_name         = "NeedsOperator"
+  statistic           = "Maximum"
+  comparison_operator = "GreaterThanThreshold"
+  threshold           = 1
+  period              = 60
+  evaluation_periods  = 15
+  datapoints_to_alarm = 12
+  treat_missing_data  = var.size > 0 ? "breaching" : "notBreaching"
+  alarm_actions       = local.alarm_topic_arns
+  ok_actions          = local.alarm_topic_arns
+  tags                = var.tags
+  dimensions          = { Cluster = var.name }
 }
 
 # An agent sends 1 each hour while its instance's image is older than 90 days. One data point in a day keeps the alarm

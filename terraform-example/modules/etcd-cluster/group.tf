@@ -230,7 +230,7 @@ resource "aws_autoscaling_group" "this" {
     }
   }
 
-  # It asks the agents for the metric of the alarm needs-operator. Unlike a setting, it starts no instance refresh.
+  # It asks the agents for the metrics of the alarms. Unlike a setting, it starts no instance refresh.
   tag {
     key                 = "etcd-asg-agent:alarm"
     value               = "on"

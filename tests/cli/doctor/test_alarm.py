@@ -19,18 +19,18 @@ def test_without_the_tag_nothing_is_sent() -> None:
     assert calls == []
 
 
-def test_it_sends_a_zero(gateway: Gateway) -> None:
+def test_it_sends_a_zero_that_cannot_hide_the_agents_silence(gateway: Gateway) -> None:
     gateway.clear()
     (finding,) = examine(Calls().aws(), "prod", TAGGED)
     assert finding.level is Level.OK
     (request,) = gateway.heard
-    point = {"MetricName": "NeedsOperator", "Dimensions": [{"Name": "Cluster", "Value": "prod"}], "Value": 0}
+    point = {"MetricName": "OldImage", "Dimensions": [{"Name": "Cluster", "Value": "prod"}], "Value": 0}
     assert json.loads(request.split(" ", 2)[2]) == {"Namespace": "etcd-asg-agent", "MetricData": [point]}
 
 
 @pytest.mark.parametrize(("status", "code"), [(403, "AccessDenied"), (400, "AccessDeniedException")])
 def test_a_denial_names_the_statement(gateway: Gateway, status: int, code: str) -> None:
-    gateway.spoil("NeedsOperator", status, json.dumps({"__type": code, "message": "said the test"}).encode())
+    gateway.spoil("OldImage", status, json.dumps({"__type": code, "message": "said the test"}).encode())
     (finding,) = examine(Calls().aws(), "prod", TAGGED)
     assert finding.level is Level.WARNING
     assert "add RaiseAlarm from `etcd-asg-agent iam-policy`" in finding.found

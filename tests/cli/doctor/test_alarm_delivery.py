@@ -5,9 +5,9 @@ import json
 import pytest
 
 from agent.aws.sns import read_topic
-from agent.cli.doctor.alarm_delivery import Alarms, check, examine
+from agent.cli.doctor.alarm_delivery import Alarms, Expected, check, examine
 from agent.cli.shared.finding import Level
-from agent.model.aws.alarm import DIMENSION, NAMESPACE, Metric, MetricAlarm, Topic
+from agent.model.aws.alarm import DIMENSION, NAMESPACE, MetricAlarm, Topic
 from agent.model.aws.fleet import Group
 from agent.model.known import Unknown, UnknownReason
 from tests.kit.aws.moto_server import Calls, asg_answer, asg_error, client, unavailable
@@ -21,7 +21,7 @@ HEARD = Topic(confirmed=1, pending=1)
 
 
 def finding(alarms, topic=HEARD, other_topic=None):
-    return check(Alarms(Metric.NEEDS_OPERATOR, alarms, {TOPIC: topic, OTHER_TOPIC: other_topic}))
+    return check(Alarms(Expected.NEEDS_OPERATOR, alarms, {TOPIC: topic, OTHER_TOPIC: other_topic}))
 
 
 @pytest.mark.parametrize(
@@ -79,15 +79,18 @@ def examined():
     return only
 
 
-def put_alarm(metric, topic):
+def put_alarm(expected, topic, **changes):
+    terms = {"ComparisonOperator": "GreaterThanThreshold", "Threshold": 0}
+    if expected is Expected.URGENT:
+        terms |= {"Threshold": 1, "TreatMissingData": "breaching"}
     client("cloudwatch").put_metric_alarm(
-        AlarmName=metric,
+        AlarmName=expected,
         AlarmActions=[topic],
         Namespace=NAMESPACE,
-        MetricName=metric,
+        MetricName=expected.metric,
         Dimensions=[{"Name": DIMENSION, "Value": "prod"}],
         EvaluationPeriods=1,
-        ComparisonOperator="GreaterThanThreshold",
+        **terms | changes,
     )
 
 
@@ -106,12 +109,14 @@ def test_it_follows_each_metric_to_its_topic(gateway):
     assert json.loads(request.split(" ", 2)[2])["Dimensions"] == [{"Name": "Cluster", "Value": "prod"}]
 
     topic = client("sns").create_topic(Name="alarms")["TopicArn"]
-    put_alarm(Metric.NEEDS_OPERATOR, topic)
+    put_alarm(Expected.NEEDS_OPERATOR, topic)
     assert "has no subscription" in examined().found
 
     answers_with(gateway, SubscriptionsConfirmed=1, SubscriptionsPending=0)
+    assert "as the alarm urgent does" in examined().found
+    put_alarm(Expected.URGENT, topic)
     assert "metric OldImage" in examined().found
-    put_alarm(Metric.OLD_IMAGE, topic)
+    put_alarm(Expected.OLD_IMAGE, topic)
     assert examined().level is Level.OK
 
     gateway.clear()
@@ -123,7 +128,28 @@ def test_it_follows_each_metric_to_its_topic(gateway):
     gateway.clear()
     client("sns").delete_topic(TopicArn=topic)
     assert "does not exist" in examined().found
-    client("cloudwatch").delete_alarms(AlarmNames=list(Metric))
+    client("cloudwatch").delete_alarms(AlarmNames=list(Expected))
+
+
+@pytest.mark.parametrize(
+    ("expected", "changes", "level"),
+    [
+        (Expected.URGENT, {"TreatMissingData": "notBreaching"}, Level.WARNING),
+        (Expected.URGENT, {"Threshold": 0}, Level.WARNING),
+        (Expected.URGENT, {"ComparisonOperator": "GreaterThanOrEqualToThreshold"}, Level.WARNING),
+        (Expected.URGENT, {"ComparisonOperator": "GreaterThanOrEqualToThreshold", "Threshold": 2}, Level.OK),
+        (Expected.URGENT, {"ActionsEnabled": False}, Level.WARNING),
+        (Expected.NEEDS_OPERATOR, {"ActionsEnabled": False}, Level.WARNING),
+    ],
+)
+def test_neither_alarm_on_the_one_metric_stands_in_for_the_other(gateway, expected, changes, level):
+    answers_with(gateway, SubscriptionsConfirmed=1, SubscriptionsPending=0)
+    for each in Expected:
+        put_alarm(each, TOPIC, **(changes if each is expected else {}))
+    found = examined()
+    gateway.clear()
+    client("cloudwatch").delete_alarms(AlarmNames=list(Expected))
+    assert found.level is level
 
 
 def test_a_topics_attributes_are_read(gateway):
