@@ -43,7 +43,14 @@ class ModelledSim(Sim):
     """
 
     def __init__(
-        self, seed: int, hung_grace: str, life: Life = USUAL_LIFE, *, reports_expire: bool = True, early: bool = False
+        self,
+        seed: int,
+        hung_grace: str,
+        life: Life = USUAL_LIFE,
+        *,
+        reports_expire: bool = True,
+        early: bool = False,
+        has_status: bool = False,
     ) -> None:
         self._impaired_s = Delay.IMPAIRED.least if early else Delay.IMPAIRED.seconds
         self._first_check_s = Delay.FIRST_CHECK.least if early else Delay.FIRST_CHECK.seconds
@@ -51,6 +58,7 @@ class ModelledSim(Sim):
             seed,
             SIZE,
             launches_first=True,
+            has_status=has_status,
             replace_unhealthy=AUTOSCALING["replace_unhealthy"],
             archive_interval=DEFAULTS.archive_interval.total_seconds(),
             tls=TlsSetting(module_variable("tls")),
