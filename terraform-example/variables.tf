@@ -244,7 +244,7 @@ variable "zone_id" {
 }
 
 variable "alarm_email" {
-  description = "The address that receives the alarms, through an SNS topic that the module creates. Its owner must confirm AWS's first email. Set this, alarm_topic_arns, or both."
+  description = "The address that receives the alarms, through an SNS topic that the module creates. Confirm AWS's first email with `aws sns confirm-subscription --authenticate-on-unsubscribe true`, and not by its link. Set this, alarm_topic_arns, or both."
   type        = string
   default     = null
 }

@@ -112,20 +112,23 @@ def _ways(expected: Expected, alarm: MetricAlarm, topics: Mapping[str, Topic | U
 
     for action in alarm.actions:
         if action in alarm.topics:
-            yield _of_topic(expected, f"topic {action} of alarm {alarm.name}", topics[action])
+            yield _of_topic(expected, alarm, action, topics[action])
         else:
             found = f"alarm {alarm.name} notifies {action}, which doctor cannot follow"
             yield _unread(expected, found, "test that action with `aws cloudwatch set-alarm-state`")
 
 
-def _of_topic(expected: Expected, name: str, topic: Topic | Unknown | None) -> Finding:
+def _of_topic(expected: Expected, alarm: MetricAlarm, arn: str, topic: Topic | Unknown | None) -> Finding:
     if isinstance(topic, Unknown):
         if_denied = (
             "allow sns:GetTopicAttributes in the caller's policy, and for another account's topic in its own too"
         )
         return _unread(expected, topic, remedy_for(topic, "sns", if_denied=if_denied))
 
-    subscribe = f"run `terraform apply` with the module's alarm_email, or subscribe by hand ({ALARM_STEP})"
+    name, confirm = f"topic {arn} of alarm {alarm.name}", _safe_confirmation(arn)
+    subscribe = (
+        f"run `terraform apply` with the module's alarm_email, or subscribe by hand ({ALARM_STEP}), and {confirm}"
+    )
     if topic is None:
         return _unheard(expected, f"{name} does not exist", f"create it again, or name another. Then {subscribe}")
     if topic.has_key_of_aws:
@@ -134,17 +137,22 @@ def _of_topic(expected: Expected, name: str, topic: Topic | Unknown | None) -> F
     if topic.confirmed:
         return ok(CHECK, f"{name} has a confirmed subscription")
     if topic.pending:
-        fix = "follow the link in the email from AWS Notifications, before SNS deletes the subscription"
-        return warning(CHECK, f"{name} has only an unconfirmed subscription", _consequence(expected), fix)
+        return _unheard(expected, f"{name} has only an unconfirmed subscription", confirm)
     return _unheard(expected, f"{name} has no subscription", subscribe)
 
 
-def _consequence(expected: Expected) -> str:
-    return f"only Prometheus, if you run it, can tell you {UNTOLD[expected]}"
+def _safe_confirmation(arn: str) -> str:
+    topic = ("--region", arn.split(":")[3], "--topic-arn", arn)
+    command = command_line("aws", "sns", "confirm-subscription", *topic, "--authenticate-on-unsubscribe", "true")
+    return (
+        f"run `{command} --token TOKEN` within two days, with the Token in the link of AWS's email. "
+        "Do not open that link: a mail filter could then unsubscribe the address"
+    )
 
 
 def _unheard(expected: Expected, found: str, fix: str) -> Finding:
-    return warning(CHECK, found, _consequence(expected), f"as an AWS administrator, {fix}")
+    consequence = f"only Prometheus, if you run it, can tell you {UNTOLD[expected]}"
+    return warning(CHECK, found, consequence, f"as an AWS administrator, {fix}")
 
 
 def _unread(expected: Expected, why: Unknown | str, fix: str) -> Finding:

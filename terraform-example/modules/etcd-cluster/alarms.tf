@@ -51,7 +51,7 @@ resource "aws_sns_topic" "alarms" {
   tags = var.tags
 }
 
-# It delivers nothing until the recipient follows the link in AWS's first email.
+# It delivers nothing until AWS's first email is confirmed: docs/tasks/monitoring.md#confirm-the-email.
 resource "aws_sns_topic_subscription" "email" {
   count = var.alarm_email == null ? 0 : 1
 

@@ -17,6 +17,10 @@ OTHER_TOPIC = f"{TOPIC}-2"
 FUNCTION = "arn:aws:lambda:eu-west-1:123456789012:function:pager"
 ALARM = MetricAlarm("prod-etcd-needs-operator", (TOPIC,))
 SILENT = Unknown(UnknownReason.TIMEOUT, "no answer")
+SAFE_CONFIRMATION = (
+    f"aws sns confirm-subscription --region eu-west-1 --topic-arn {TOPIC} "
+    "--authenticate-on-unsubscribe true --token TOKEN"
+)
 HEARD = Topic(confirmed=1, pending=1)
 
 
@@ -30,9 +34,9 @@ def finding(alarms, topic=HEARD, other_topic=None):
         ((), HEARD, "no alarm in CloudWatch", "create the alarms"),
         ((MetricAlarm("a", ()),), HEARD, "a has no action", "alarm_email"),
         ((MetricAlarm("a b", (TOPIC,), False),), HEARD, "are disabled", "enable-alarm-actions --alarm-names 'a b'"),
-        ((ALARM,), None, "does not exist", "create it again"),
-        ((ALARM,), Topic(0), "has no subscription", "subscribe"),
-        ((ALARM,), Topic(0, pending=1), "only an unconfirmed subscription", "follow the link"),
+        ((ALARM,), None, "does not exist", SAFE_CONFIRMATION),
+        ((ALARM,), Topic(0), "has no subscription", SAFE_CONFIRMATION),
+        ((ALARM,), Topic(0, pending=1), "only an unconfirmed subscription", SAFE_CONFIRMATION),
         ((ALARM,), Topic(1, has_key_of_aws=True), "AWS's own KMS key", "cloudwatch.amazonaws.com"),
     ],
 )
