@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
 
-from agent.daemon.hazard_watch import INTERVAL
+from agent.daemon.account_check import INTERVAL
 from agent.daemon.summary.summariser import Summariser
 from agent.interfaces import Clock
 from agent.model.aws.image import Image
@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class ImageCheck:
-    """The state of the check. The hazard watch's thread calls it each minute."""
+    """The state of the check. The thread `lookout` calls it each minute."""
 
     image_id: str
     read: Callable[[str], Image | None]  # None: EC2 does not list it; may raise `CallError`

@@ -19,17 +19,16 @@ from functools import partial
 from agent.archive.shipper import Shipper
 from agent.aws.images import read_image
 from agent.daemon import client_watch, disk_watch, history_keeper, shipping, stop_deadline
+from agent.daemon.account_check import AccountCheck, look_out
 from agent.daemon.alarm_sender import AlarmSender
 from agent.daemon.client_watch import ClientWatch
-from agent.daemon.hazard_watch import HazardWatch
-from agent.daemon.healing_check import HealingCheck
 from agent.daemon.history_keeper import HistoryKeeper
 from agent.daemon.image_check import ImageCheck
 from agent.daemon.notice_poster import NoticePoster
 from agent.daemon.process import Process
 from agent.daemon.publisher import Publisher
 from agent.daemon.sign_keeper import SignKeeper
-from agent.daemon.summary.clients import SummaryClients, summary_clients
+from agent.daemon.summary.clients import SummaryClients, or_unknown, summary_clients
 from agent.daemon.summary.new_client_watch import NewClientWatch
 from agent.daemon.summary.refusal_watch import RefusalWatch
 from agent.daemon.summary.summary_watch import LONGEST_WAIT_SECONDS, SummaryWatch
@@ -64,17 +63,21 @@ def running_cluster_threads(process: Process, wiring: InstanceWiring, publisher:
     summariser = process.summariser
     instance = wiring.me.instance
 
-    # `hazards` looks for settings in AWS that endanger the quorum. `healing` checks that a replacement instance would
-    # find what it needs. The thread `lookout` runs both and `image`. The summary uses the same `healing`.
+    # The thread `lookout` runs `account` and `image`. The summary uses the same `account`.
     background = wiring.background_clients()
-    read = partial(read_prerequisites, background)
-    healing = HealingCheck(reporter.groups, read, reporter.report_prerequisites, clock.now)
+    hazards = wiring.clients.hazards
+    assert hazards is not None, "the wiring always creates it"
+    account = AccountCheck(
+        reporter.groups,
+        partial(read_prerequisites, background),
+        reporter.report_account,
+        clock.now,
+        look=lambda groups: or_unknown(partial(hazards.look, groups), log_exception),
+        jitter=clock.jitter(),
+    )
     describe = partial(read_image, background.aws)
     image = ImageCheck(wiring.me.image, describe, wiring.send_image_metric, summariser, clock)
-    checks = (healing.read_if_due, image.tick)
-    assert wiring.clients.hazards is not None, "the wiring always creates it"
-    hazards = HazardWatch(reporter.groups, wiring.clients.hazards.look, reporter.looked, clock, checks)
-    clients = replace(summary_clients(wiring, log_exception), healing=healing)
+    clients = replace(summary_clients(wiring, log_exception), account=account)
 
     new_clients = NewClientWatch(_new_client(wiring).request, process.summary_watch, clock.now)
     refusals = RefusalWatch(log_files(process.settings), summariser, clock.wall)
@@ -84,7 +87,7 @@ def running_cluster_threads(process: Process, wiring: InstanceWiring, publisher:
 
     # These threads have nothing to finish, so the agent does not wait for them at the end.
     _start("publisher", publisher.run, stop.is_set, log_exception)
-    _start("lookout", hazards.run, stop.is_set)
+    _start("lookout", look_out, (account.read_if_due, image.tick), stop, log_exception)
     _start("new-clients", new_clients.run, stop, log_exception)
     _start("refusals", refusals.run, stop, log_exception)
     _start("alarm", alarm.run, stop, log_exception)

@@ -99,7 +99,7 @@ def listed(instances: Sequence[str]) -> str:
 def without_problems(summary: values.Summary, *, has_hazards: bool = False) -> str:
     """Return the second line of a summary that has no problem: what its most urgent warning means.
 
-    `has_hazards` says that the screen also shows hazards, which are not part of the summary.
+    `has_hazards` says that the screen also shows mild hazards, which are no problems.
     """
     rows = [(f"the line `{label}`", line) for label, line in facts(summary)]
     rows += [(f"the row of {row.instance}", cell) for row in summary.members for cell in cells(row, summary)]

@@ -4,11 +4,13 @@ Plain values are those that JSON can hold, as `plain` returns them. A fact that 
 `{"unknown": …}` with its reason, so that it differs from None, which means that the object does not exist.
 """
 
+import shlex
 from dataclasses import fields, replace
 from typing import Any
 
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.decide.shared.hold import current_hold
+from agent.model.aws.finding import AccountFinding
 from agent.model.aws.hazards import AwsSettings, found, unread
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.decision import plain_names
@@ -106,8 +108,8 @@ def hold(round_: Round) -> Any:
     return {"unknown": plain(current)} if isinstance(current, Unknown) else plain(current)
 
 
-def hazards(seen: AwsSettings | Unknown, prerequisites: Prerequisites) -> dict[str, Any]:
-    """Return `hazards` for `/status`. `seen` are the AWS settings as last read.
+def hazards(prerequisites: Prerequisites) -> dict[str, Any]:
+    """Return `hazards` for `/status`.
 
     - `found`: the settings that endanger the quorum. An empty list means "none" only if `unknown` is empty too.
     - `unknown`: what could not be read, of those settings and of the `prerequisites` for launching a new instance.
@@ -117,10 +119,15 @@ def hazards(seen: AwsSettings | Unknown, prerequisites: Prerequisites) -> dict[s
     A missing prerequisite is not listed here. The summary reports it as a problem.
     """
     return {
-        "found": [] if isinstance(seen, Unknown) else plain(found(seen)),
-        "unknown": plain(unread_settings(seen) | prerequisites.unread),
+        "found": [plain(_hazard(finding)) for finding in found(prerequisites.settings)],
+        "unknown": plain(unread_settings(prerequisites.settings) | prerequisites.unread),
         "attachments": plain(prerequisites.attachments),
     }
+
+
+def _hazard(finding: AccountFinding) -> dict[str, object]:
+    texts = {"fact": finding.fact, "consequence": finding.consequence, "command": shlex.join(finding.command)}
+    return {"hazard": finding.check, "group": finding.group, **texts, "severe": finding.severe}
 
 
 def unread_settings(seen: AwsSettings | Unknown) -> dict[str, Unknown]:

@@ -6,14 +6,14 @@ what it has logged, and logs only changes.
 Other threads hand in what no round reads:
 
 - `report_summary`: the summary of the whole cluster.
-- `looked`: the hazards, which are settings in AWS that endanger the quorum.
-- `report_prerequisites`: whether a new instance would find what it needs.
+- `report_account`: what in the AWS account endangers the quorum, or would hinder a new instance.
 
 Other threads also ask about the last round: the HTTP server calls `status`, the readiness watch `why_to_avoid` and
 `ready`, and the checks of AWS `groups`.
 """
 
 import logging
+import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import datetime
@@ -23,8 +23,9 @@ from typing import Any
 from agent.decide.clients.readiness import why_not_ready, why_to_avoid
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.decide.shared.hold import current_hold
+from agent.model.aws.finding import AccountFinding
 from agent.model.aws.fleet import Group
-from agent.model.aws.hazards import AwsSettings, HazardFinding, by_reason, found, verdicts
+from agent.model.aws.hazards import Hazard, by_reason, found, verdicts
 from agent.model.aws.healing import findings
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.bucket.generation import GenerationRecord, fresh_reports
@@ -41,7 +42,6 @@ from agent.model.limits import STATUS_LIST
 from agent.model.observation import FACTS, Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.summary.display.document import beside_hazards
 from agent.summary.values import Summary, Vanished
 from agent.telemetry import descriptions
 from agent.telemetry.decisions import LONG_GAP, SHORT_GAP, Decisions
@@ -78,8 +78,7 @@ class Reporter:
         self._round_error = ""  # why the last round left no observation
         self._proof: Lost | NotProven | None = None  # the last proof of loss; None while a quorum answers
         self._head: GenerationRecord | None = None  # the generation that the proof is about
-        self._aws_settings: AwsSettings | Unknown = NOT_ASKED  # the last check for hazards
-        self._prerequisites = Prerequisites()  # the last check of what a new instance needs
+        self._account = Prerequisites()  # its last check
         self._summary: Summary | None = None
 
         # What has been logged.
@@ -165,13 +164,11 @@ class Reporter:
             waiting = f"for {self.waits_for or 'the first round to end'}"
             return {"cluster": self._cluster, "summary": None, "decision": None, "waiting": waiting}
 
-        hazards = descriptions.hazards(self._aws_settings, self._prerequisites)
         return {
             "cluster": self._cluster,
-            # `beside_hazards` keeps the summary from saying "Nothing to do" while a hazard needs its fix.
-            "summary": _with_short_lists(beside_hazards(self._summary, hazards)),
+            "summary": _with_short_lists(self._summary),
             **descriptions.round_status(self._last, self._proof),
-            "hazards": hazards,
+            "hazards": descriptions.hazards(self._account),
             "version_notes": version_notes(self._last, self._policy),
             "tls": {
                 "mode": self._policy.tls_mode,
@@ -185,34 +182,27 @@ class Reporter:
         fleet = None if self._last is None else self._last.memory.ec2.fleet
         return None if fleet is None else fleet.groups
 
-    def looked(self, seen: AwsSettings | Unknown) -> None:
-        """Publish the hazards that a check of the AWS settings has seen, and log new ones. Another thread calls it."""
-        before, self._aws_settings = self._aws_settings, seen
+    def report_account(self, seen: Prerequisites) -> None:
+        """Publish a check of the account, and log its new findings. Another thread calls it."""
+        before, self._account = self._account, seen
+        self._metrics.set_hazards({} if isinstance(seen.settings, Unknown) else verdicts(seen.settings))
 
-        known = _hazards(before)
-        for finding in _hazards(seen):
-            if finding not in known:
-                log.warning("a setting in AWS endangers the quorum", extra=_facts_of_hazard(finding))
+        for hazard in found(seen.settings):
+            if hazard not in found(before.settings):
+                log.warning("a setting in AWS endangers the quorum", extra=_facts_of_hazard(hazard))
+
+        logged = {*Hazard, *(finding.check for finding in findings(before))}
+        for finding in findings(seen):
+            if finding.check not in logged:
+                fields = facts(hazard=finding.check, because=str(finding), runbook=HEALING_RUNBOOK)
+                log.warning("a replacement or a recovery could fail", extra=fields)
 
         # Log one line for each reason why settings could not be read, and again only if it affects other settings.
-        unread_before = by_reason(descriptions.unread_settings(before).items())
-        for why, what in by_reason(descriptions.unread_settings(seen).items()).items():
+        # Any other failed read only shows in `/status`: a role may lack the optional statements for it.
+        unread_before = by_reason(descriptions.unread_settings(before.settings).items())
+        for why, what in by_reason(descriptions.unread_settings(seen.settings).items()).items():
             if unread_before.get(why) != what:
                 log.warning("cannot look at AWS's settings", extra=facts(what=what, why=why.why, detail=why.detail))
-
-        self._metrics.set_hazards({} if isinstance(seen, Unknown) else verdicts(seen))
-
-    def report_prerequisites(self, seen: Prerequisites) -> None:
-        """Publish a check of what a new instance needs, and log its new findings.
-
-        A failed read is not logged, and only shows in `/status`: a role may lack the optional statements for it.
-        """
-        logged = {finding.need for finding in findings(self._prerequisites)}
-        self._prerequisites = seen
-        for finding in findings(seen):
-            if finding.need not in logged:
-                fields = facts(hazard=finding.need, because=str(finding), runbook=HEALING_RUNBOOK)
-                log.warning("a replacement or a recovery could fail", extra=fields)
 
     # -- logs
 
@@ -369,16 +359,12 @@ class Reporter:
         )
 
 
-def _hazards(seen: AwsSettings | Unknown) -> tuple[HazardFinding, ...]:
-    return () if isinstance(seen, Unknown) else found(seen)
-
-
-def _facts_of_hazard(finding: HazardFinding) -> dict[str, Any]:
+def _facts_of_hazard(finding: AccountFinding) -> dict[str, Any]:
     return facts(
-        hazard=finding.hazard,
+        hazard=finding.check,
         because=finding.fact,
         consequence=finding.consequence,
-        hint=finding.command,
+        hint=shlex.join(finding.command),
         runbook=HAZARD_RUNBOOK,
     )
 

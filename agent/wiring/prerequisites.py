@@ -1,4 +1,4 @@
-"""Reads what a new instance would need, for the hazard watch, `doctor` and `replace`. No round makes these reads.
+"""Reads what a new instance would need, for `AccountCheck`, `doctor` and `replace`. No round makes these reads.
 
 A running cluster does not notice if its launch settings, its newest record or its CA have become unusable. That would
 show only when an instance must be replaced. This module only reads; `agent.model.aws.healing` judges the result.

@@ -140,7 +140,7 @@ def test_a_terminating_hook_counts_only_if_the_agent_handles_it(
 def test_a_group_that_names_no_deletion_protection_has_none(account: Account) -> None:
     group = {name: value for name, value in GROUP.items() if name != "DeletionProtection"}
     (alone,) = found(account.seen(DescribeAutoScalingGroups={"AutoScalingGroups": [group]}))
-    assert alone.hazard is Hazard.DELETION
+    assert alone.check is Hazard.DELETION
 
 
 def test_a_cleared_policy_is_none(account: Account) -> None:
@@ -220,7 +220,7 @@ def test_a_check_counts_by_a_tag_that_only_future_instances_have(account: Accoun
         DescribeAutoScalingGroups={"AutoScalingGroups": [{**GROUP, "Instances": [], "Tags": tags}]},
         DescribeApplicationStatusCheckAssociations={"Associations": [association]},
     )
-    assert [each.hazard for each in found(read)] == ([Hazard.APPLICATION_CHECK] if counts else [])
+    assert [each.check for each in found(read)] == ([Hazard.APPLICATION_CHECK] if counts else [])
 
 
 def test_checks_are_unknown_if_suppression_cannot_be_read(account: Account) -> None:

@@ -478,19 +478,19 @@ def test_a_status_check_by_a_shared_tag_is_named_until_replacements_are_safe(lab
 
 
 @pytest.mark.timeout(400)
-def test_the_agents_status_shows_a_hazard(lab: Lab, instance: Instance) -> None:
-    """The agent checks a minute after its start, and then once an hour."""
+def test_status_begins_with_a_severe_hazard_until_its_fix(lab: Lab, instance: Instance) -> None:
+    def says(text: str) -> bool:
+        return text in on_machine(lab, instance, "status").stdout.partition("\n")[0]
+
     group(HealthCheckType="ELB")(lab)
-    lab.kill_agent(instance.id)
     try:
-        wait_until(lambda: "load-balancer-health-check" in hazards(instance), 240, "the first check")
+        wait_until(lambda: says("uses ELB health checks"), 120, "the verdict to name the setting", 5)
+        found = hazards(instance)
+        assert list(found) == ["load-balancer-health-check"]
+        assert found["load-balancer-health-check"] in on_machine(lab, instance, "status").stdout
     finally:
         group(HealthCheckType="EC2")(lab)
-    found = hazards(instance)
-    assert list(found) == ["load-balancer-health-check"]
-    said = on_machine(lab, instance, "status")
-    said.check_returncode()
-    assert found["load-balancer-health-check"] in said.stdout
+    wait_until(lambda: not says("ELB"), 40, "the verdict to show the fix", 5)
 
 
 def hazards(instance: Instance) -> dict[str, str]:

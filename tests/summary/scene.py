@@ -12,10 +12,11 @@ from typing import Any, cast
 import msgspec
 
 from agent.aws.permissions import Feature, Scope, statements_for
-from agent.daemon.healing_check import HealingCheck
+from agent.daemon.account_check import AccountCheck
 from agent.daemon.summary.clients import SummaryClients
 from agent.daemon.summary.summariser import Summariser
 from agent.model.aws.fleet import Group, InstanceState
+from agent.model.aws.hazards import AwsSettings
 from agent.model.aws.prerequisites import GroupLaunch, Prerequisites
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import Decision, NoAction, Outcome, Result
@@ -114,9 +115,19 @@ class Scene:
         """Return the witnesses of an agent that has read these lifecycle hooks of the group."""
         group = GroupLaunch(ex.instance(A).group, hooks=hooks, foreign_hooks=foreign_hooks)
         seen = Prerequisites((group,), named_hooks=named_hooks)
-        check = HealingCheck(tuple, lambda _: seen, lambda _: None, lambda: self.now)
+        check = AccountCheck(tuple, lambda _: seen, lambda _: None, lambda: self.now)
         check.read_if_due()
-        return replace(self.witnesses, healing=check)
+        return replace(self.witnesses, account=check)
+
+    def summary_with(self, settings: AwsSettings) -> Summary:
+        """Return B's summary after a check of the account that has read these settings."""
+        check = AccountCheck(
+            tuple, lambda _: Prerequisites(), lambda _: None, lambda: self.now, look=lambda _: settings
+        )
+        check.read_if_due()
+        found = self.agents[B].refresh(replace(self.witnesses, account=check), watched=False)
+        assert found is not None
+        return found
 
     def summary(self, at: InstanceId = B, *, watched: bool = True) -> Summary:
         found = self.agents[at].refresh(self.witnesses, watched=watched)

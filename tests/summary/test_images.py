@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.daemon.healing_check import HealingCheck
+from agent.daemon.account_check import AccountCheck
 from agent.daemon.image_check import ImageCheck
 from agent.model.aws.image import OLD_AFTER, Image
 from agent.model.aws.location import Location
@@ -113,11 +113,11 @@ def test_a_users_own_image_is_not_built_by_our_command(scene):
 def test_if_the_template_names_another_image_only_the_refresh_is_missing(scene, images, is_built):
     own = GroupLaunch(ex.instance(A).group, templates=tuple(Template("t", image=image) for image in images))
     seen = Prerequisites((own, GroupLaunch("other", templates=(Template("t", image="ami-old"),))))
-    healing = HealingCheck(tuple, lambda _: seen, lambda _: None, lambda: scene.now)
+    healing = AccountCheck(tuple, lambda _: seen, lambda _: None, lambda: scene.now)
     healing.read_if_due()
     Agent(scene, A, OLD)
 
-    shown = note(scene.agents[B].refresh(replace(scene.witnesses, healing=healing), watched=True))
+    shown = note(scene.agents[B].refresh(replace(scene.witnesses, account=healing), watched=True))
     assert ("the group launches ami-new" in shown) is is_built
     assert ("deploy/image" in shown) is not is_built
 

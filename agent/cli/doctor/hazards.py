@@ -1,5 +1,6 @@
 """Checks for the AWS settings of `agent.model.aws.hazards`, which can terminate several members at once."""
 
+import shlex
 from collections.abc import Iterator
 
 from agent.aws.hazards import look
@@ -42,7 +43,7 @@ def check(seen: AwsSettings | Unknown) -> Iterator[Finding]:
     missing = unread(seen)
     for setting in harmful:
         level = Level.FAILURE if setting.severe else Level.WARNING
-        yield Finding(setting.hazard.value, level, setting.fact, setting.consequence, setting.command)
+        yield Finding(setting.check.value, level, setting.fact, setting.consequence, shlex.join(setting.command))
 
     # One finding for each cause of a failed read, with all that it has hidden.
     for why, what in by_reason(missing.items()).items():

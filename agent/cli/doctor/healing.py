@@ -11,8 +11,9 @@ from agent.cli.doctor import hooks
 from agent.cli.doctor.remedies import remedy_for
 from agent.cli.shared.finding import Finding, Level, ok, unknown
 from agent.model.aws.bucket_rules import BucketRules
+from agent.model.aws.finding import AccountFinding
 from agent.model.aws.hazards import by_reason
-from agent.model.aws.healing import UNSEEN, HealingFinding, findings
+from agent.model.aws.healing import UNSEEN, findings
 from agent.model.aws.prerequisites import Prerequisites
 from agent.summary.display.document import attachments_in, summary_in
 from agent.summary.problems.healing import findings_beside
@@ -53,6 +54,6 @@ def _about_unread_templates(prerequisites: Prerequisites) -> str:
     return f". Of the launch template, {checked} checked: run doctor with an operator's credentials for all of it"
 
 
-def as_finding(obstacle: HealingFinding) -> Finding:
+def as_finding(obstacle: AccountFinding) -> Finding:
     level = Level.FAILURE if obstacle.severe else Level.WARNING
-    return Finding(obstacle.need.value, level, obstacle.fact, obstacle.consequence, obstacle.fix)
+    return Finding(obstacle.check.value, level, obstacle.fact, obstacle.consequence, obstacle.fix)

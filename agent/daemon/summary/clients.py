@@ -13,7 +13,7 @@ from typing import Protocol
 
 from agent.aws.permissions import Feature, statements_for
 from agent.bucket.replication import S3Replication
-from agent.daemon.healing_check import HealingCheck
+from agent.daemon.account_check import AccountCheck
 from agent.daemon.summary import authentication
 from agent.daemon.summary.copy_check import CopyCheck
 from agent.daemon.summary.copy_schedule import CopySchedule
@@ -64,11 +64,11 @@ class SummaryClients:
     notices: Callable[[], tuple[Notice, ...]] | None = None  # None: the cluster uses no TLS
     client_records: Callable[[], ClientRecords] | None = None  # None: the cluster has no CA of its own
     authenticates: Callable[[], bool] | None = None  # by the local member's database; None: that is not read
-    healing: HealingCheck | None = None  # None: a replacement's needs are not checked, as in a command's own summary
+    account: AccountCheck | None = None  # None: the account is not checked, as in a command's own summary
 
     def begin[T](self, read: Callable[[], T]) -> Future[T | Unknown]:
         """Start a read. If it fails, its result is Unknown."""
-        return self.start(partial(_or_unknown, read, self.on_exception))
+        return self.start(partial(or_unknown, read, self.on_exception))
 
     def begin_or_none[T](self, read: Callable[[], T]) -> Future[T | None]:
         """Start a read. If it fails, its result is None."""
@@ -80,10 +80,10 @@ class SummaryClients:
 
 
 def _or_none[T](read: Callable[[], T], on_exception: OnException) -> T | None:
-    return known_or(_or_unknown(read, on_exception), None)
+    return known_or(or_unknown(read, on_exception), None)
 
 
-def _or_unknown[T](read: Callable[[], T], on_exception: OnException) -> T | Unknown:
+def or_unknown[T](read: Callable[[], T], on_exception: OnException) -> T | Unknown:
     # A bug's exception becomes Unknown too. A future that held it would raise it again in each later refresh.
     result = attempt(Where.READ, partial(try_read, read), on_exception)
     return Unknown(UnknownReason.FAILED, f"a bug in the agent: {result!r}") if isinstance(result, Exception) else result
@@ -92,7 +92,7 @@ def _or_unknown[T](read: Callable[[], T], on_exception: OnException) -> T | Unkn
 def summary_clients(wiring: InstanceWiring, on_exception: OnException = reraise) -> SummaryClients:
     """Return the real clients. Those of etcd and EC2 are not the loop's, so that a refresh cannot block a round.
 
-    `healing` stays None here. The daemon sets it, because it shares that check with the hazard watch.
+    `account` stays None here. The daemon sets it, because it shares that check with the thread `lookout`.
     """
     settings = wiring.settings
     policy = wiring.policy

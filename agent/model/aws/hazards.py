@@ -1,19 +1,19 @@
 """AWS settings that can terminate several members at once: how to detect each, its consequence, and its fix.
 
 `agent.aws.hazards` reads the settings into an `AwsSettings`. `HAZARDS`, at the end of this file, has one row for each
-kind of harmful setting. `found` applies the rows to each group, and `doctor` and the running agent show the findings.
-Of the rules, only `agent.decide.lifecycle.hung_instances` decides by them.
+kind of harmful setting. `found` applies the rows to each group. A severe finding is a problem of `status`, and a mild
+one only a line. Of the rules, only `agent.decide.lifecycle.hung_instances` decides by them.
 
 A setting that could not be read is neither harmful nor safe. It gives no finding, so an empty result of `found` does
 not prove that all is well. `verdicts` and `unread` say what is unknown.
 """
 
 import json
-import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from agent.model.aws.finding import AccountFinding
 from agent.model.commands import aws_fields
 from agent.model.known import Unknown
 from agent.model.units import all_of, one_of
@@ -136,16 +136,7 @@ class AwsSettings:
 # ---- what is harmful ------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class HazardFinding:
-    """A harmful setting that was found."""
-
-    hazard: Hazard
-    group: str  # the Auto Scaling group's name
-    fact: str  # what is set
-    consequence: str
-    command: str  # the AWS CLI command that fixes it
-    severe: bool  # harmful by itself, without a further failure or mistake
+Command = tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,29 +147,30 @@ class HazardRow:
     reads: frozenset[Source]  # the verdict is unknown if one of these could not be read
     consequence: str
     # Yields a pair for each harmful setting of a group: the fact in words, and the command that fixes it.
-    facts: Callable[[GroupSettings, AwsSettings], Iterable[tuple[str, str]]]
-    severe: bool = True  # see `HazardFinding.severe`
+    facts: Callable[[GroupSettings, AwsSettings], Iterable[tuple[str, Command]]]
+    severe: bool = True  # see `AccountFinding.severe`
 
 
-def found(seen: AwsSettings) -> tuple[HazardFinding, ...]:
+def found(seen: AwsSettings | Unknown) -> tuple[AccountFinding, ...]:
     """Return every harmful setting, in the order of the table."""
+    if isinstance(seen, Unknown):
+        return ()
     return tuple(
-        HazardFinding(row.hazard, group.name, fact, row.consequence, command, row.severe)
+        AccountFinding(
+            row.hazard, fact, row.consequence, f"as {who_may_run(fix)}, fix that", fix, row.severe, group=group.name
+        )
         for row in HAZARDS
         for group in seen.groups
         # A group without an agent is judged only by the row AGENTLESS, and any other group only by the other rows.
         if group.agentless == (row.hazard is Hazard.AGENTLESS)
-        for fact, command in row.facts(group, seen)
+        for fact, fix in row.facts(group, seen)
     )
 
 
-def needs_an_administrator(command: str) -> bool:
-    """Return whether this fix takes more rights than `iam-policy --for operator` gives.
-
-    It reads the command's text, because the command may come from the JSON of an agent's status.
-    """
+def who_may_run(fix: Iterable[str]) -> str:
+    """Return whose credentials this command needs. An operator has the rights of `iam-policy --for operator`."""
     allowed_to_operators = {"cancel-instance-refresh", "terminate-instance-in-auto-scaling-group"}
-    return allowed_to_operators.isdisjoint(command.split())
+    return "an AWS administrator" if allowed_to_operators.isdisjoint(fix) else "an operator"
 
 
 def unread(seen: AwsSettings) -> Mapping[Source, Unknown]:
@@ -213,7 +205,7 @@ def verdicts(seen: AwsSettings) -> Mapping[Hazard, bool | None]:
     """
     missing = set(unread(seen))
     not_found = {row.hazard: None if row.reads & missing else False for row in HAZARDS}
-    return not_found | {finding.hazard: True for finding in found(seen)}
+    return not_found | {Hazard(finding.check): True for finding in found(seen)}
 
 
 # ---- the table ------------------------------------------------------------------------------------------------------
@@ -221,16 +213,16 @@ def verdicts(seen: AwsSettings) -> Mapping[Hazard, bool | None]:
 # harmful setting, it yields the fact in words, and the command that fixes it. Its row says why the setting is harmful.
 
 
-def _update(group: GroupSettings, *args: str) -> str:
+def _update(group: GroupSettings, *args: str) -> Command:
     """Return the command that changes the group's settings."""
     return _aws("autoscaling", "update-auto-scaling-group", "--auto-scaling-group-name", group.name, *args)
 
 
-def _aws(*args: str) -> str:
-    return f"aws {shlex.join(args)}"
+def _aws(*args: str) -> Command:
+    return "aws", *args
 
 
-def _application_checks(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:
+def _application_checks(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, Command]]:
     """Yield each check that probes anything but the agent's /livez.
 
     /livez passes while the agent's loop runs, even without a quorum. Any other check may fail on all members at once.
@@ -243,7 +235,7 @@ def _application_checks(group: GroupSettings, seen: AwsSettings) -> Iterator[tup
             yield f"application status check {check.id} ({check.protocol}, :{check.port}{check.path}) {scope}", command
 
 
-def _scope_and_fix(check: StatusCheck, group: str) -> tuple[str, str]:
+def _scope_and_fix(check: StatusCheck, group: str) -> tuple[str, Command]:
     """Return which instances the check probes, in words, and the command to run next."""
     # The group's own tag concerns no other fleet, so the check can simply be taken off that tag.
     if own_tag(group) in check.tags:
@@ -269,14 +261,14 @@ def _scope_and_fix(check: StatusCheck, group: str) -> tuple[str, str]:
     return f"will probe {future}. {warning}", _disassociate(check, check.tags)
 
 
-def _disassociate(check: StatusCheck, tags: Iterable[tuple[str, str]]) -> str:
+def _disassociate(check: StatusCheck, tags: Iterable[tuple[str, str]]) -> Command:
     """Return the command that disassociates the tags. It uses JSON: a tag may contain the CLI shorthand's , and =."""
     targets = json.dumps([{"Key": key, "Value": value} for key, value in tags], separators=(",", ":"))
     which = ("--application-status-check-id", check.id, "--target-tag-associations", targets)
     return _aws("ec2", "disassociate-application-status-check", *which)
 
 
-def _balancer_checks(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+def _balancer_checks(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, Command]]:
     """Yield a finding if the group replaces the instances that fail a load balancer's health check."""
     harmful = group.health_checks & {"ELB", "VPC_LATTICE"}
     if harmful:
@@ -285,7 +277,7 @@ def _balancer_checks(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str
         yield fact, _update(group, "--health-check-type", kept)
 
 
-def _policy(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+def _policy(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, Command]]:
     """Yield a finding if the group's instance maintenance policy replaces several instances at once."""
     at_once = 0 if group.policy is None else group.policy.at_once(group.desired)
     if group.policy is not None and at_once > 1:
@@ -294,7 +286,7 @@ def _policy(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
         yield f"{fact} replaces {at_once} instances at once", _update(group, "--instance-maintenance-policy", policy)
 
 
-def _refreshes(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+def _refreshes(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, Command]]:
     """Yield each refresh in progress whose own range replaces several instances at once."""
     default = group.policy or DEFAULT_RANGE
     for refresh in () if isinstance(group.refreshes, Unknown) else group.refreshes:
@@ -309,7 +301,7 @@ def _refreshes(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]
             yield fact, _aws("autoscaling", "cancel-instance-refresh", "--auto-scaling-group-name", group.name)
 
 
-def _without_hook(group: GroupSettings, seen: AwsSettings, fact: str) -> Iterator[tuple[str, str]]:
+def _without_hook(group: GroupSettings, seen: AwsSettings, fact: str) -> Iterator[tuple[str, Command]]:
     """Yield the fact, with the command that adds a terminating hook, if the group is known to have none for the agent.
 
     `fact` names a setting that replaces healthy instances. With the hook that is harmless, because the agent delays
@@ -331,32 +323,32 @@ def _without_hook(group: GroupSettings, seen: AwsSettings, fact: str) -> Iterato
     yield f"{fact}, and {lack}", _aws("autoscaling", "put-lifecycle-hook", *where, *transition)
 
 
-def _rebalancing(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:
+def _rebalancing(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, Command]]:
     if group.rebalances:
         yield from _without_hook(group, seen, "capacity rebalancing replaces spot instances that may be interrupted")
 
 
-def _lifetime(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:
+def _lifetime(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, Command]]:
     if group.max_lifetime_s:
         days = group.max_lifetime_s / 86400
         yield from _without_hook(group, seen, f"instances are replaced after {days:g} day{'s' * (days != 1)}")
 
 
-def _launch_first(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:
+def _launch_first(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, Command]]:
     """Yield a finding if the account's setting decides how this group replaces, because the group has no policy."""
     if seen.launches_first is True and group.policy is None:
         fact = "the account setting launchBeforeTerminate decides how instances are replaced"
         yield from _without_hook(group, seen, fact)
 
 
-def _zonal_shift(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+def _zonal_shift(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, Command]]:
     if group.replaces_in_a_shifted_zone:
         policy = "ZonalShiftEnabled=true,ImpairedZoneHealthCheckBehavior=IgnoreUnhealthy"
         fact = f"group {group.name} has zonal shift enabled, and replaces unhealthy instances in the shifted zone"
         yield fact, _update(group, "--availability-zone-impairment-policy", policy)
 
 
-def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, Command]]:
     """Yield a finding if the desired capacity is no number of instances. The fix is for the group or an instance."""
     if group.uncounted is not None and group.weighted:
         # The group sets no weights any more, but these instances keep the weight that they were launched with. The
@@ -374,14 +366,14 @@ def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, 
         yield f"group {group.name}: {group.uncounted}", _update(group, *unit, *size)
 
 
-def _agentless(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+def _agentless(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, Command]]:
     """Yield the finding for an agentless group; `found` passes no other. The operator fills in KEY with a tag's key."""
     fact = f"group {group.name} has the cluster's tags and no agent: remove a tag (KEY) from it and its instances"
     tag = aws_fields(ResourceId=group.name, ResourceType="auto-scaling-group", Key="KEY")
     yield fact, _aws("autoscaling", "delete-tags", "--tags", tag)
 
 
-def _deletion(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+def _deletion(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, Command]]:
     if group.deletion_protection == "none":
         fact = f"group {group.name} has no deletion protection"
         yield fact, _update(group, "--deletion-protection", "prevent-all-deletion")

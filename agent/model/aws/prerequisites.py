@@ -12,7 +12,8 @@ from datetime import timedelta
 
 from agent.model.aws.bucket_rules import BucketRules
 from agent.model.aws.fleet import Transition
-from agent.model.known import Unknown, known_or
+from agent.model.aws.hazards import AwsSettings
+from agent.model.known import NOT_ASKED, Unknown, known_or
 
 Tags = frozenset[tuple[str, str]]
 
@@ -145,6 +146,7 @@ class Prerequisites:
     own_target_groups: tuple[str, ...] = ()  # `load_balancer.target_groups`, in which the agents register
 
     has_idle_groups: bool = False  # some groups want no instance, and so are not in `groups`
+    settings: AwsSettings | Unknown = NOT_ASKED  # what the hazards are judged by; only the running agent adds them
 
     @property
     def known_groups(self) -> tuple[GroupLaunch, ...]:

@@ -8,7 +8,7 @@ These are the fields that are read here. An agent that is starting lacks most of
 - `version_notes`: lines about etcd's version.
 
 The verdict and its advice stand above these lines. What would distract from that advice shows only with `verbose`: the
-decision of an agent that has nothing to do, and during an incident the hazards that cannot make it worse.
+decision of an agent that has nothing to do, and during an incident the mild hazards.
 """
 
 import shlex
@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from agent.model.arrivals import without_blockers
-from agent.model.aws.hazards import needs_an_administrator
+from agent.model.aws.hazards import who_may_run
 from agent.model.commands import advised, command_line
 from agent.model.decision import plain_names
 from agent.model.decision.advice import Do
@@ -54,7 +54,7 @@ def agent_facts(status: Mapping[str, Any], *, verbose: bool = False) -> Iterator
 
     # A fleet that has handed its cluster over has no quorum that a hazard could endanger.
     if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
-        yield from _hazards(status.get("hazards") or {}, incident=None if verbose else _incident(summary))
+        yield from _hazards(status.get("hazards") or {}, summary, verbose=verbose)
 
     # An error that a problem has stated is not repeated.
     for line in unknown_facts(status.get("observation") or {}, recovery, stated=None if verbose else summary):
@@ -167,10 +167,13 @@ def _incident(summary: Summary | None) -> Summary | None:
     return None if is_calm else summary
 
 
-def _hazards(hazards: Mapping[str, Any], incident: Summary | None) -> Iterator[tuple[str, Text]]:
-    """Yield the lines about the hazards. During an `incident`, only count those that have nothing to do with it."""
-    found = hazards.get("found") or ()
-    shown = [hazard for hazard in found if incident is None or _can_worsen(hazard, incident)]
+def _hazards(hazards: Mapping[str, Any], summary: Summary | None, *, verbose: bool) -> Iterator[tuple[str, Text]]:
+    """Yield the hazards that no problem states. During an incident, only count the mild ones."""
+    incident = None if verbose else _incident(summary)
+    # A severe hazard is a problem, except in the summary of an agent of 0.9.0.
+    stated = " ".join(problem.what for problem in (summary.problems if summary else ()))
+    found = [hazard for hazard in hazards.get("found") or () if hazard["fact"] not in stated]
+    shown = [hazard for hazard in found if incident is None or hazard.get("severe", True)]
     for hazard in shown:
         yield from (("hazard", line) for line in _hazard(hazard))
     if left_out := len(found) - len(shown):
@@ -180,16 +183,6 @@ def _hazards(hazards: Mapping[str, Any], incident: Summary | None) -> Iterator[t
     # An unread setting matters if a hazard could: the agent then cannot warn that the group may terminate the members.
     if incident is None or _lacks_voters(incident):
         yield from (("hazards unknown", Text(line)) for line in _unread_settings(hazards.get("unknown") or {}))
-
-
-def _can_worsen(hazard: Mapping[str, Any], incident: Summary) -> bool:
-    """Return whether this hazard can make the incident worse.
-
-    A severe hazard terminates members that fail, or keeps the agents from replacing them. So it matters as soon as a
-    voter is in trouble, but not while only the backups are. Any other hazard needs a further event to do harm, such as
-    the deletion of the group.
-    """
-    return hazard.get("severe", True) and _lacks_voters(incident)
 
 
 def _lacks_voters(summary: Summary) -> bool:
@@ -203,11 +196,11 @@ def _lacks_voters(summary: Summary) -> bool:
 
 def _hazard(hazard: Mapping[str, Any]) -> Iterator[Text]:
     """Yield a hazard's fact, its consequence, the command that fixes it, and who may run that."""
-    who = "an AWS administrator" if needs_an_administrator(hazard["command"]) else "an operator"
+    command = shlex.split(hazard["command"])
     yield Text(hazard["fact"])
     yield Text(f"so:  {hazard['consequence']}", indent=len("so:  "))
-    yield Text(f"fix: {command_line(*shlex.split(hazard['command']))}", wraps=False)
-    yield Text(f"     it needs the credentials of {who}")
+    yield Text(f"fix: {command_line(*command)}", wraps=False)
+    yield Text(f"     it needs the credentials of {who_may_run(command)}")
 
 
 def _unread_settings(unknown: Mapping[str, Any]) -> list[str]:

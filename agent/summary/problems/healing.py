@@ -1,43 +1,62 @@
-"""States the changes in AWS that would keep a replacement or a recovery from working, such as a deleted image.
+"""States the changes in AWS that endanger the quorum, or would keep a replacement or a recovery from working.
 
 `agent.model.aws.healing` makes the *findings* from the `Prerequisites`, which are what the agent has read of the
-groups, their launch templates, the bucket and the CA. A finding's `need` is its subject: `Need.PROCESSES`, for example,
-means that a group has suspended a process such as Launch. A finding `bars_successors` if it is certain that no new
-instance would become a member.
+groups, their launch templates, the bucket and the CA. A finding's `check` is its subject: a `Hazard`, or a `Need` such
+as `Need.PROCESSES`, for a suspended process. A finding `bars_successors` if it is certain that no new instance would
+become a member.
 
-By itself, no finding degrades the cluster (`of_healing`). But if the cluster needs a new instance while a finding bars
-successors, waiting is in vain. The finding's fix is then advised first (`with_repairs_first`).
+By itself, no finding degrades the cluster (`of_hazards`, `of_healing`). But if the cluster needs a new instance while
+a finding bars successors, waiting is in vain. The finding's fix is then advised first (`with_repairs_first`).
 """
 
 from collections.abc import Iterator
 from dataclasses import replace
 
-from agent.model.aws.healing import HealingFinding, Need, findings
+from agent.model.aws.finding import AccountFinding
+from agent.model.aws.hazards import Hazard
+from agent.model.aws.healing import Need, findings
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.decision.advice import Do, Step, repair, run
+from agent.model.decision.reasons import Reason
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
+from agent.summary.problems.agentless_instances import strays
 from agent.summary.values import Problem, Summary
 
 
+def of_hazards(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield a warning for each severe hazard, with its fix, unless another problem states the same fault."""
+    has_strays_in_a_group = any(machine.lifecycle and not machine.group for machine in strays(summary, evidence))
+    is_stated = {
+        Hazard.AGENTLESS: has_strays_in_a_group,
+        Hazard.CAPACITY_UNIT: any(view.activity.entry == Reason.UNCOUNTED_CAPACITY for view in evidence.views),
+    }
+    for finding in findings(evidence.prerequisites):
+        if isinstance(finding.check, Hazard) and not is_stated.get(finding.check):
+            yield _problem(finding).advising(_fix(finding))
+
+
 def of_healing(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield a warning for each finding, with its fix."""
+    """Yield a warning for each other finding, with its fix."""
     for finding in findings_beside(summary, evidence.prerequisites):
-        yield _problem(finding).advising(_fix(finding))
+        if isinstance(finding.check, Need):
+            yield _problem(finding).advising(_fix(finding))
 
 
-def _problem(finding: HealingFinding) -> Problem:
-    kind = Kind.TARGET_GROUP_DETACHED if finding.need is Need.TARGET_GROUPS else Kind.CANNOT_HEAL
-    return kind.problem(finding.fact, finding.consequence, joined_by=", so ", degrades=False)
+def _problem(finding: AccountFinding) -> Problem:
+    kind = Kind.TARGET_GROUP_DETACHED if finding.check is Need.TARGET_GROUPS else Kind.CANNOT_HEAL
+    if isinstance(finding.check, Hazard):
+        kind = Kind.QUORUM_ENDANGERED
+    return kind.problem(finding.fact, finding.consequence, joined_by=", so ", degrades=False, specifics=finding.check)
 
 
-def _fix(finding: HealingFinding, *, with_reason: bool = False) -> Step:
+def _fix(finding: AccountFinding, *, with_reason: bool = False) -> Step:
     what = f"{_problem(finding).what}: {finding.remedy}" if with_reason else finding.remedy
     return replace(repair(what, by_hand=finding.command), forbids_termination=finding.forbids_termination)
 
 
-def findings_beside(summary: Summary, prerequisites: Prerequisites) -> tuple[HealingFinding, ...]:
+def findings_beside(summary: Summary, prerequisites: Prerequisites) -> tuple[AccountFinding, ...]:
     """Return the findings to show beside this summary, in `status` and `doctor`."""
     # A group that resumes its processes may terminate a failed member's instance, with its disk. So a fix advises to
     # resume only while the members are well.
@@ -45,7 +64,9 @@ def findings_beside(summary: Summary, prerequisites: Prerequisites) -> tuple[Hea
 
     # During a hold or a handover, an operator may have suspended the group's processes on purpose.
     is_in_operators_hands = bool(steps.cluster_holds(summary)) or summary.handover is not None
-    return tuple(finding for finding in all_findings if finding.need is not Need.PROCESSES or not is_in_operators_hands)
+    return tuple(
+        finding for finding in all_findings if finding.check is not Need.PROCESSES or not is_in_operators_hands
+    )
 
 
 def may_get_no_successor(evidence: Evidence) -> bool:
@@ -54,7 +75,7 @@ def may_get_no_successor(evidence: Evidence) -> bool:
     Advice to terminate an instance then promises no replacement. So a suspended process counts also during a hold.
     """
     return any(
-        finding.bars_successors or finding.need is Need.PROCESSES for finding in findings(evidence.prerequisites)
+        finding.bars_successors or finding.check is Need.PROCESSES for finding in findings(evidence.prerequisites)
     )
 
 

@@ -5,7 +5,7 @@ import pytest
 from agent.cli.doctor.healing import check
 from agent.cli.shared.finding import Level
 from agent.model.aws.prerequisites import Template
-from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason
 from agent.telemetry import descriptions
 from tests.kit.examples.prerequisites import SUSPENDED, WELL, WITHOUT_IMAGE, with_group
 
@@ -22,7 +22,7 @@ HOOKED = {"lifecycle-hooks": Level.OK}
     ],
 )
 def test_it_judges_with_what_the_running_agent_has_seen(seen, expected):
-    status = {"hazards": descriptions.hazards(NOT_ASKED, WELL)}
+    status = {"hazards": descriptions.hazards(WELL)}
     assert {each.check: each.level for each in check(seen, status)} == expected
 
 

@@ -18,9 +18,9 @@ from agent.model.aws.hazards import (
     StatusCheck,
     by_reason,
     found,
-    needs_an_administrator,
     unread,
     verdicts,
+    who_may_run,
 )
 from agent.model.known import Unknown, UnknownReason
 
@@ -83,11 +83,11 @@ HARMFUL = [
 @pytest.mark.parametrize(("hazard", "look", "command"), HARMFUL, ids=lambda each: str(each)[:40])
 def test_each_is_found_alone_and_with_its_command(hazard: Hazard, look: AwsSettings, command: str) -> None:
     (alone,) = found(look)
-    assert alone.hazard is hazard
+    assert alone.check is hazard
     assert alone.group == "etcd"
     assert alone.consequence
-    assert command in alone.command
-    assert shlex.split(alone.command)[0] == "aws"
+    assert command in shlex.join(alone.command)
+    assert alone.command[0] == "aws"
     assert [each for each, there in verdicts(look).items() if there] == [hazard]
 
 
@@ -95,16 +95,16 @@ def test_each_is_found_alone_and_with_its_command(hazard: Hazard, look: AwsSetti
 def test_a_check_is_removed_only_from_the_groups_own_tag(instances: tuple[str, ...]) -> None:
     tags = (("aws:autoscaling:groupName", "etcd"), ("team", "db"))
     (alone,) = found(seen(checks=(replace(LIVE, path="/", instances=instances, tags=tags),)))
-    assert alone.command == f"""{DISSOCIATION} '[{{"Key":"aws:autoscaling:groupName","Value":"etcd"}}]'"""
+    assert shlex.join(alone.command) == f"""{DISSOCIATION} '[{{"Key":"aws:autoscaling:groupName","Value":"etcd"}}]'"""
 
 
 def test_a_check_on_a_shared_tag_is_suppressed_then_removed_with_a_warning() -> None:
     check = replace(LIVE, path="/", tags=(("team", "db, eu"),))
     (first,) = found(seen(checks=(check,)))
-    assert first.command == SUPPRESSION
+    assert shlex.join(first.command) == SUPPRESSION
     assert "every new instance of etcd with the tag team=db, eu" in first.fact
     (then,) = found(seen(checks=(replace(check, instances=()),)))
-    assert then.command == f"""{DISSOCIATION} '[{{"Key":"team","Value":"db, eu"}}]'"""
+    assert shlex.join(then.command) == f"""{DISSOCIATION} '[{{"Key":"team","Value":"db, eu"}}]'"""
     assert "OTHER FLEETS" in then.fact
 
 
@@ -148,7 +148,7 @@ def test_how_many_are_replaced_at_once(least: int, most: int, desired: int, seve
 def test_the_advised_policy_replaces_one_instance_at_a_time() -> None:
     for desired in range(1, 10):
         (wrong,) = found(seen(desired=desired + 1, policy=HealthyRange(0, 100)))
-        policy = shlex.split(wrong.command)[-1]
+        policy = wrong.command[-1]
         least, most = (int(each.partition("=")[2]) for each in policy.split(","))
         assert HealthyRange(least, most).at_once(desired + 1) == 1
 
@@ -156,7 +156,7 @@ def test_the_advised_policy_replaces_one_instance_at_a_time() -> None:
 def test_unread_settings_are_unknown_and_the_others_are_still_checked() -> None:
     group = replace(MODULES, has_terminating_hook=DENIED, refreshes=DENIED, checks=DENIED, rebalances=True, policy=None)
     look = seen(group, deletion_protection="none", launches_first=DENIED)
-    assert [each.hazard for each in found(look)] == [Hazard.DELETION]
+    assert [each.check for each in found(look)] == [Hazard.DELETION]
     assert set(unread(look)) == set(Source) - {Source.GROUP}
     said = verdicts(look)
     assert {each for each, there in said.items() if there is None} == {
@@ -179,11 +179,13 @@ def test_unread_settings_are_grouped_by_reason() -> None:
 
 def test_a_fix_needs_an_administrator_if_the_operators_policy_forbids_it() -> None:
     for command in {each.command for _, settings, _ in HARMFUL for each in found(settings)}:
-        _, service, operation, *_ = command.split()
+        _, service, operation, *_ = command
         call = f"{service}:{operation.title().replace('-', '')}"
-        assert needs_an_administrator(command) == (permission_for(call, holder=Holder.OPERATOR) is None), command
+        assert (who_may_run(command) == "an AWS administrator") == (
+            permission_for(call, holder=Holder.OPERATOR) is None
+        ), command
 
 
 def test_a_groups_name_stays_one_value_in_the_shorthand_of_the_aws_cli() -> None:
     (finding,) = found(seen(name="etcd, new", agentless=True))
-    assert shlex.split(finding.command)[-1].startswith('ResourceId="etcd, new",')
+    assert finding.command[-1].startswith('ResourceId="etcd, new",')

@@ -113,7 +113,7 @@ def test_a_serving_member_that_is_marked_as_unhealthy_gets_a_way_out():
 def test_a_shared_template_is_named_once_and_before_a_milder_finding():
     (broken,) = WITHOUT_IMAGE.known_groups
     groups = (replace(GROUP, suspended=frozenset({"Launch"})), replace(broken, name="b"), replace(broken, name="c"))
-    assert [each.need for each in findings(Prerequisites(groups))] == [Need.TEMPLATE, Need.PROCESSES]
+    assert [each.check for each in findings(Prerequisites(groups))] == [Need.TEMPLATE, Need.PROCESSES]
 
 
 def test_a_template_that_was_not_read_may_set_any_tag():

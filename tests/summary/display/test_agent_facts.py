@@ -87,19 +87,19 @@ def lose_the_quorum(scene):
 
 
 @pytest.mark.parametrize(
-    ("event", "severe_shows", "mild_shows", "left_out"),
+    ("event", "unread_shows", "mild_shows", "left_out"),
     [
         (hold, True, True, None),
-        (stop_an_agent, False, False, "2 hazards have"),
+        (stop_an_agent, False, False, "1 hazard has"),
         (lose_a_voter, True, False, "1 hazard has"),
         (lose_the_quorum, True, False, "1 hazard has"),
     ],
 )
-def test_an_incident_shows_only_the_hazards_that_can_worsen_it(scene, event, severe_shows, mild_shows, left_out):
+def test_an_incident_hides_only_the_mild_hazards_of_an_older_agent(scene, event, unread_shows, mild_shows, left_out):
     event(scene)
     lines = shown(scene, hazards=HAZARDS)
-    assert ("judged by ELB" in lines) == severe_shows
-    assert ("it is not allowed" in lines) == severe_shows
+    assert "judged by ELB" in lines
+    assert ("it is not allowed" in lines) == unread_shows
     assert ("no deletion protection" in lines) == mild_shows
     assert f"{left_out} no bearing on this incident" in lines if left_out else "other hazards" not in lines
 

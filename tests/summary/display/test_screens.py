@@ -24,10 +24,10 @@ from agent.cli.status.screen import screen
 from agent.daemon.summary.summary_watch import SummaryWatch
 from agent.daemon.threads import summarising
 from agent.host import history_file
+from agent.model.aws.hazards import AwsSettings, GroupSettings
 from agent.model.containment import reraise
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
-from agent.summary.display.document import beside_hazards
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
@@ -331,7 +331,7 @@ def test_a_healthy_status_reads_as_healthy_and_points_to_a_hazards_fix(scene: Sc
         "Clients are served, and the cluster tolerates the loss of 1 voter.",
     ]
     status["hazards"] = {"found": [{"fact": "a", "consequence": "b", "command": "c"}]}
-    status["summary"] = plain(beside_hazards(scene.summary(), status["hazards"]))
+    status["summary"] = plain(scene.summary_with(AwsSettings((GroupSettings("prod", 3),))))
     for shown in (
         str(list(screen(status))),
         page((True, ""), (True, ""), status, paused=True).partition("<details")[0],

@@ -6,11 +6,11 @@ import pytest
 
 from agent.cli.doctor import healing as doctor
 from agent.cli.status.screen import verdict_lines
-from agent.daemon.healing_check import HealingCheck
+from agent.daemon.account_check import AccountCheck
 from agent.model.aws.fleet import InstanceState
+from agent.model.aws.hazards import AwsSettings, GroupSettings
 from agent.model.commands import Options
 from agent.model.hold import Hold
-from agent.summary.display.document import beside_hazards
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import Health
 from agent.summary.wording import impact
@@ -23,16 +23,17 @@ from tests.kit.examples.prerequisites import SUSPENDED, WELL, WITHOUT_IMAGE, wit
 def summary_after(scene, *states):
     """Return B's summary, for an operator who has looked in each of these states of the account."""
     remaining = list(states)
-    check = HealingCheck(tuple, lambda _: remaining.pop(0), lambda _: None, lambda: scene.now)
+    mild = AwsSettings((GroupSettings("prod", 3),))  # it has no deletion protection
+    check = AccountCheck(tuple, lambda _: remaining.pop(0), lambda _: None, lambda: scene.now, look=lambda _: mild)
     for _ in states:
         scene.passes(15)
-        summary = scene.agents[B].refresh(replace(scene.witnesses, healing=check), watched=True)
+        summary = scene.agents[B].refresh(replace(scene.witnesses, account=check), watched=True)
     assert scene.exceptions == []
     return summary
 
 
 def test_a_finding_is_the_verdict_of_a_healthy_cluster_also_beside_a_mild_hazard(scene):
-    s = beside_hazards(summary_after(scene, WITHOUT_IMAGE), {"found": ["no deletion protection"]})
+    s = summary_after(scene, WITHOUT_IMAGE)
     assert s.health is Health.HEALTHY
     assert s.verdict.startswith("Healthy, but image ami-1 ")
     assert s.todo == "As an AWS administrator, give the group a launch template with an available image."

@@ -100,7 +100,7 @@ def _dangers_in_settings(
         yield settings
         return
 
-    yield from (finding.fact for finding in found(settings) if finding.hazard in FAIL_WITHOUT_A_QUORUM)
+    yield from (finding.fact for finding in found(settings) if finding.check in FAIL_WITHOUT_A_QUORUM)
     for group in settings.groups:
         survivors = [
             instance.id for instance in fleet.instances if instance.group == group.name and instance.id in needed
