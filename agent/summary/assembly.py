@@ -82,6 +82,8 @@ def summarise(evidence: Evidence, before: Summary | None) -> Summary:
     if no_quorum_since is not None and quorum_health is Health.NO_QUORUM:
         outage = outage_start(evidence, no_quorum_since, before)
 
+    holds = holds_in(evidence.facts)
+
     # Problems are found in the finished summary. `with_verdict` fills them in, and may lower the health.
     summary = Summary(
         at=evidence.now,
@@ -97,7 +99,7 @@ def summarise(evidence: Evidence, before: Summary | None) -> Summary:
         voters=_voters(voters, evidence.facts) if voters else None,
         no_quorum_since=no_quorum_since,
         backups=_backups(evidence, rows, statuses, before, serves=has_leader),
-        holds=holds_in(evidence.facts),
+        holds=holds and tuple(_dated(hold, evidence, before) for hold in holds),
         hold_read_at=evidence.facts.hold.read_at if evidence.facts.hold else None,
         volumes=kept_volumes,
         handover=open_handover(evidence.facts),
@@ -360,3 +362,15 @@ def holds_in(facts: Facts) -> tuple[ActiveHold, ...] | None:
 
     has_read_every_source = None not in (facts.hold, facts.groups, facts.machines)
     return active if active or has_read_every_source else None
+
+
+def _dated(hold: ActiveHold, evidence: Evidence, before: Summary | None) -> ActiveHold:
+    """Return a tag's hold with the time at which any agent first saw it. One that waits for `adopt` gets none."""
+    if hold.since is not None or Hold(hold.who, hold.why).awaits_adoption:
+        return hold
+
+    # The views count too, so that the restart of an agent does not begin the time again.
+    sights = [own.seen_at for own in (before and before.holds) or () if own == hold and own.seen_at]
+    for view in evidence.views:
+        sights += (evidence.on_own_clock(view, seen.seen_at) for seen in view.holds if seen == hold and seen.seen_at)
+    return replace(hold, seen_at=min([evidence.now, *sights]))
