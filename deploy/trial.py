@@ -25,7 +25,7 @@ WAIT_MINUTES = 20
 
 # US dollars an hour, at list prices of us-east-1, December 2026.
 MEMBER_PRICE = 0.0208 + 0.005 + (30 * 0.08 + 7 * 0.30 + 0.44) / 730  # t3.small, public address, volumes, monitoring
-FIXED_PRICE = (1 + 5 * 0.10 + 0.30 + 8 * 0.05) / 730  # KMS key, alarms, their metric, the AMI's snapshot
+FIXED_PRICE = (1 + 5 * 0.10 + 5 * 0.30 + 3 + 8 * 0.05) / 730  # KMS key, alarms, metrics, dashboard, the AMI's snapshot
 
 
 def described(size: int, instance_type: str) -> str:

@@ -90,6 +90,7 @@ class Removal:
         else:
             self._remove_volumes()
             self._remove_alarms()
+            self._remove_dashboard()
             with unless_gone():
                 self._remove_bucket()
             self._remove_authorities()
@@ -193,6 +194,11 @@ class Removal:
         of_group = f"MetricAlarms[?Dimensions && Dimensions[?Value=='{self.name}']].AlarmName"
         if alarms := self.aws("cloudwatch", "describe-alarms", "--alarm-name-prefix", self.name, query=of_group):
             self.delete("cloudwatch", "delete-alarms", "--alarm-names", *alarms)
+
+    def _remove_dashboard(self) -> None:
+        name = f"{self.name}-{self.aws.region}-etcd"
+        if name in self.aws("cloudwatch", "list-dashboards", query="DashboardEntries[].DashboardName"):
+            self.delete("cloudwatch", "delete-dashboards", "--dashboard-names", name)
 
     def _remove_bucket(self) -> None:
         if not (name := self._bucket()):

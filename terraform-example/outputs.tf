@@ -23,6 +23,11 @@ output "endpoint" {
   value       = module.etcd.endpoint
 }
 
+output "dashboard" {
+  description = "The address of the cluster's CloudWatch dashboard in AWS's console. The operator policy can open it."
+  value       = module.etcd.dashboard
+}
+
 output "bucket" {
   description = "The bucket with the generation records, the snapshots and the log archive."
   value       = module.etcd.bucket

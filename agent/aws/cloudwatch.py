@@ -9,10 +9,11 @@ from agent.aws.session import Aws
 from agent.model.aws.alarm import DIMENSION, NAMESPACE, Metric, MetricAlarm, Urgency
 
 
-def put_metric(aws: Aws, cluster: str, metric: Metric, value: int) -> None:
-    """Send one data point, or raise `CallError`. CloudWatch dates it, so this machine's clock does not matter."""
-    request = ApiCall("cloudwatch", "PutMetricData", f"{NAMESPACE}/{metric}")
-    aws.call(request, Namespace=NAMESPACE, MetricData=[{**_named(cluster, metric), "Value": value}])
+def put_metrics(aws: Aws, cluster: str, values: Mapping[Metric, float]) -> None:
+    """Send a data point of each, or raise `CallError`. CloudWatch dates them, so this machine's clock is not used."""
+    request = ApiCall("cloudwatch", "PutMetricData", NAMESPACE)
+    points = [{**_named(cluster, metric), "Value": value} for metric, value in values.items()]
+    aws.call(request, Namespace=NAMESPACE, MetricData=points)
 
 
 def alarms_on(aws: Aws, cluster: str, metric: Metric) -> tuple[MetricAlarm, ...]:

@@ -84,6 +84,7 @@ IMAGE_CALLS = ("ec2:DescribeVolumes",)
 UPLOAD_CALLS = ("s3:PutObject", "s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
 HOLDERS_ACCOUNT = "${aws:PrincipalAccount}"  # IAM puts the account of the policy's holder in its place
 CLIENT_FILES = "declared clients/"  # as the key of a call to SSM, it tells their statement from those of the CAs
+LONGEST_MODULE_NAME = 24
 VOLUME_CARE = ("ec2:CreateSnapshot", "ec2:ModifyVolume")  # an operator snapshots or enlarges a volume
 
 
@@ -109,6 +110,7 @@ class Resource(StrEnum):
 
     EVERYTHING = "everything"  # IAM has no narrower resource for these calls
     METRICS = "metrics"  # IAM has no resource for them, but a condition on their namespace
+    DASHBOARD = "dashboard"  # the one that the Terraform module makes for the cluster
     GROUPS = "groups"  # the cluster's Auto Scaling groups
     BUCKET = "bucket"
     OBJECTS = "objects"
@@ -146,6 +148,7 @@ class Feature(StrEnum):
     KEPT_VOLUMES = "with volumes.kept"
     VOLUMES_KMS_KEY = "with volumes.kms_key_id"
     LAUNCH_TEMPLATES = "with see_launches"  # a variable of the Terraform module
+    DASHBOARD = "with the Terraform module"
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,7 +258,7 @@ TABLE = (
     ),
     Permission(
         "RaiseAlarm",
-        "send the metric of the CloudWatch alarm, if a group's tag asks for it",
+        "send the metrics of the CloudWatch alarms and dashboard, if a group's tag asks for them",
         Resource.METRICS,
         ("cloudwatch:PutMetricData",),
         informational=True,
@@ -696,6 +699,22 @@ TABLE = (
         ("s3:GetObjectVersion", "s3:RestoreObject"),
         holders=OPERATOR,
     ),
+    Permission(
+        "OpenDashboard",
+        "open the cluster's dashboard",
+        Resource.DASHBOARD,
+        ("cloudwatch:GetDashboard",),
+        only=Feature.DASHBOARD,
+        holders=OPERATOR,
+    ),
+    Permission(
+        "SeeGraphs",
+        "let the console find that dashboard, and fill it",
+        Resource.EVERYTHING,
+        ("cloudwatch:DescribeAlarms", "cloudwatch:GetMetricData", "cloudwatch:ListDashboards"),
+        only=Feature.DASHBOARD,
+        holders=OPERATOR,
+    ),
     # The next five statements together allow a session of Session Manager, with a shell or a tunnel.
     Permission("StartSessions", "log in to an instance", Resource.INSTANCES, ("ssm:StartSession",), holders=OPERATOR),
     Permission("UseShell", "get a shell in that session", Resource.SHELL, ("ssm:StartSession",), holders=OPERATOR),
@@ -812,6 +831,8 @@ class Scope:
             Feature.KEPT_VOLUMES: self.volumes is not None,
             Feature.VOLUMES_KMS_KEY: self.volumes is not None and bool(self.volumes_key_id),
             Feature.LAUNCH_TEMPLATES: bool(self.user_data_region),
+            # No setting says that the module made the cluster. But a longer name rules it out, and needs the room.
+            Feature.DASHBOARD: len(self.owner.cluster) <= LONGEST_MODULE_NAME,
         }
         return only is None or needed[only]
 
@@ -871,8 +892,11 @@ def _is_joinable(need: Permission) -> bool:
     another statement's prefix, so statements with `under` stay apart.
     tests/cli/test_iam_policy_people.py checks this against AWS's reference.
     """
-    kinds = (Resource.GROUPS, Resource.INSTANCES, Resource.LAUNCH_VOLUMES, Resource.EBS_SNAPSHOTS, Resource.BUCKET)
-    return need.on in (*kinds, Resource.SHELL, Resource.TUNNEL) or (need.on is Resource.OBJECTS and not need.under)
+    kinds = (
+        Resource.GROUPS, Resource.INSTANCES, Resource.LAUNCH_VOLUMES, Resource.EBS_SNAPSHOTS, Resource.BUCKET,
+        Resource.SHELL, Resource.TUNNEL, Resource.DASHBOARD,
+    )  # fmt: skip
+    return need.on in kinds or (need.on is Resource.OBJECTS and not need.under)
 
 
 def _merged(statements: Iterable[dict[str, Any]], *parts: str) -> list[dict[str, Any]]:
@@ -928,6 +952,8 @@ def _resources(need: Permission, scope: Scope) -> list[str]:
         case Resource.CLIENT_PARAMETERS:
             path = f"arn:{scope.partition}:ssm:{scope.region}:*:parameter{clients_path(scope.parameters)}"
             return [path, f"{path}/*"]
+        case Resource.DASHBOARD:  # its ARN has no region, but its name has
+            return [f"arn:{scope.partition}:cloudwatch::*:dashboard/{scope.owner.cluster}-{scope.region}-etcd"]
         case Resource.ZONE:
             return [f"arn:{scope.partition}:route53:::hostedzone/{scope.zone_id}"]
         case Resource.TARGET_GROUPS:

@@ -62,7 +62,10 @@ FAMILIES = (
     "autoscaling:Cancel",
     "autoscaling:Complete",
     "autoscaling:Record",
+    "autoscaling:Resume",
+    "autoscaling:Suspend",
     "autoscaling:Terminate",
+    "cloudwatch:DescribeAlarms",
     "ec2:DescribeApplicationStatus",
     "ec2:DescribeVolumes",
 )

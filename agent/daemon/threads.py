@@ -81,7 +81,7 @@ def running_cluster_threads(process: Process, wiring: InstanceWiring, publisher:
 
     new_clients = NewClientWatch(_new_client(wiring).request, process.summary_watch, clock.now)
     refusals = RefusalWatch(log_files(process.settings), summariser, clock.wall)
-    alarm = AlarmSender(summariser, wiring.send_alarm_metric, clock.wall)
+    alarm = AlarmSender(summariser, wiring.send_metrics, clock.wall)
     history = HistoryKeeper(instance, summariser.changes_so_far, wiring.recorded, clock)
     notices = NoticePoster(instance, process.notice, wiring.notices, clock, process.console)
 

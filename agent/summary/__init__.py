@@ -22,6 +22,7 @@ The other modules:
     problem_history.py finds when each problem began and ended, for that history
     upgrades.py        finds the changes of etcd's and the agent's version, for that history
     alarm.py           decides whether a summary raises the CloudWatch alarms
+    graphs.py          picks the values of the CloudWatch dashboard
     without_agents.py  makes a summary from EC2 and the bucket alone, if no agent answers
 
 `agent.daemon.summary.summariser` makes the requests, and keeps the state between two summaries.

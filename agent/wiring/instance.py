@@ -9,13 +9,14 @@ use up the loop's. That is why some of `Wiring`'s clients of the bucket are over
 
 import os
 import threading
+from collections.abc import Mapping
 from datetime import datetime
 from functools import cached_property, partial
 from pathlib import Path
 
 from agent import __version__
 from agent.archive.shipper import Shipper
-from agent.aws.cloudwatch import put_metric
+from agent.aws.cloudwatch import put_metrics
 from agent.aws.elbv2 import Elbv2
 from agent.aws.hazards import AwsHazards
 from agent.aws.objects import Objects
@@ -35,7 +36,7 @@ from agent.host.disk import DataRoot
 from agent.host.supervisor import Supervisor
 from agent.interfaces import Clients, LogArchive, TlsProbe
 from agent.model.addresses import family_of
-from agent.model.aws.alarm import Metric, Urgency
+from agent.model.aws.alarm import Metric
 from agent.model.aws.parameters import clients_path
 from agent.model.bucket.publication import Publication
 from agent.model.faults import try_read
@@ -195,13 +196,13 @@ class InstanceWiring(Wiring):
     def notices(self) -> Notices:
         return Notices(self.background_objects())
 
-    def send_alarm_metric(self, urgency: Urgency) -> None:
-        """Tell CloudWatch whether this cluster needs an operator."""
-        put_metric(self._background_session(), self.settings.cluster.name, Metric.NEEDS_OPERATOR, urgency.value)
+    def send_metrics(self, values: Mapping[Metric, float]) -> None:
+        """Send these values to CloudWatch, in one call."""
+        put_metrics(self._background_session(), self.settings.cluster.name, values)
 
     def send_image_metric(self) -> None:
         """Tell CloudWatch that this instance's image is old."""
-        put_metric(self._background_session(), self.settings.cluster.name, Metric.OLD_IMAGE, 1)
+        self.send_metrics({Metric.OLD_IMAGE: 1})
 
     @cached_property
     def recorded(self) -> RecordedChanges:

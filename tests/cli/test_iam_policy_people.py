@@ -132,6 +132,15 @@ def test_doctor_counts_a_topics_subscribers_and_cannot_read_their_addresses(hold
     assert not may(holder, "sns:ListSubscriptionsByTopic", topic)
 
 
+@pytest.mark.parametrize(
+    ("name", "works"), [("prod-eu-west-1-etcd", True), ("prod-us-east-1-etcd", False), ("test-eu-west-1-etcd", False)]
+)
+def test_an_operator_opens_only_the_clusters_dashboard(name, works):
+    scope, dashboard = replace(SCOPE, region="eu-west-1"), f"arn:aws:cloudwatch::1:dashboard/{name}"
+    assert may(Holder.OPERATOR, "cloudwatch:GetDashboard", dashboard, scope=scope) is works
+    assert not may(Holder.OPERATOR, "cloudwatch:PutDashboard", dashboard, scope=scope)
+
+
 def test_an_operator_changes_no_record_and_no_authority():
     assert may(Holder.OPERATOR, "s3:PutObject", "generations/000002.json", NEW)
     assert not may(Holder.OPERATOR, "s3:PutObject", "generations/000002.json")
@@ -270,9 +279,10 @@ def with_every_feature(name, bucket, groups, prefix="etcd"):
         (LONGEST_NAME, "acme-etcd-123456789012", 0, "etcd"),
         (LONGEST_NAME, "acme-etcd-123456789012", 1, "etcd"),
         ("n" * 28, f"{'n' * 28}-etcd-123456789012", 3, "etcd"),
+        ("n" * 24, f"{'n' * 24}-etcd-123456789012", 3, "etcd"),
         ("n" * 24, LONGEST_BUCKET, 0, "platform/etcd"),
     ],
-    ids=["longest name by tag", "longest name by group", "a group in each zone", "longest bucket"],
+    ids=["longest name by tag", "longest name by group", "a group in each zone", "and a dashboard", "longest bucket"],
 )
 def test_with_every_feature_an_operators_policy_fits_a_managed_policy(printed, name, bucket, groups, prefix):
     code, out, err = printed("--for=operator", *with_every_feature(name, bucket, groups, prefix))
@@ -295,7 +305,10 @@ def test_the_wildcards_of_the_shortest_spelling_allow_nothing_more(printed):
         listed = (each["Action"] for each in document["Statement"] if each["Effect"] == "Allow")
         return {action for each in listed for action in ([each] if isinstance(each, str) else each)}
 
-    operations = {name: Loader().load_service_model(name, "service-2")["operations"] for name in ("autoscaling", "ec2")}
+    operations = {
+        name: Loader().load_service_model(name, "service-2")["operations"]
+        for name in ("autoscaling", "cloudwatch", "ec2")
+    }
     of_aws = [f"{service}:{name}" for service in operations for name in operations[service]]
     plain, shortest = actions("prod"), actions(*(each * 250 for each in "abcde"))
     assert {f"{family}*" for family in FAMILIES} <= shortest

@@ -112,6 +112,7 @@ def inventory(lab: Lab) -> dict[str, int]:
         "LaunchTemplates": lab.aws("ec2").describe_launch_templates,
         "Roles": lab.aws("iam").list_roles,
         "MetricAlarms": lab.aws("cloudwatch").describe_alarms,
+        "DashboardEntries": lab.aws("cloudwatch").list_dashboards,
     }
     kms = lab.aws("kms")
     keys = (kms.describe_key(KeyId=each["KeyId"])["KeyMetadata"] for each in kms.list_keys()["Keys"])

@@ -68,6 +68,7 @@ def billed(lab: Lab) -> set[str]:
         *(bucket["Name"] for bucket in lab.aws("s3").list_buckets()["Buckets"]),
         *(key["KeyId"] for key in keys if key["Enabled"] and key["Description"].startswith("etcd ")),
         *(alarm["AlarmName"] for alarm in lab.aws("cloudwatch").describe_alarms()["MetricAlarms"]),
+        *(each["DashboardName"] for each in lab.aws("cloudwatch").list_dashboards()["DashboardEntries"]),
         *(parameter["Name"] for parameter in lab.aws("ssm").describe_parameters()["Parameters"]),
     }
 

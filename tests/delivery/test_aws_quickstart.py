@@ -44,7 +44,7 @@ def test_the_trial_in_an_account_without_a_vpc_or_load_balancers(blocks: Blocks,
     before = in_ec2(lab)
 
     said = user.types(f"{exports}\n{creates.script}", "y\n")
-    assert "gets 3 members of type t3.small, for about $0.10 an hour" in said
+    assert "gets 3 members of type t3.small, for about $0.11 an hour" in said
     assert said.endswith("OK\nhello\nworld\n")
     assert f"-var=etcd=--etcd {versions.PRODUCTION_LINE}'" in said
     assert lab.aws("ssm").describe_parameters()["Parameters"]

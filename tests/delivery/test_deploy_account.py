@@ -17,7 +17,7 @@ from deploy.trial_search import TAG, findings
 ACCOUNT, NAME = "123456789012", "trial-11111111"
 TAGS = [{"Key": TAG, "Value": NAME}]
 LISTS = "Aliases AutoScalingGroups Buckets Images KeyPairs Keys MetricAlarms Parameters Reservations SecurityGroups"
-NOTHING = {name: [] for name in (*LISTS.split(), "Snapshots", "Subnets", "Volumes", "Vpcs")}
+NOTHING = {name: [] for name in (*LISTS.split(), "DashboardEntries", "Snapshots", "Subnets", "Volumes", "Vpcs")}
 
 
 @dataclass(frozen=True)

@@ -16,10 +16,12 @@ import pytest
 from botocore.exceptions import ClientError
 
 from agent.cli.main import main
+from agent.model.aws.alarm import DIMENSION, NAMESPACE, Metric
 from lab.aws.ec2.user_data import settings_in
 from lab.client import Lab
 from lab.spec import REGION, LabSpec
 from tests.delivery.account import strict_account
+from tests.kit.alarm_rules import MODULE
 from tests.kit.lab.harness import running_lab, wait_until, wait_whole
 from tests.kit.lab.instance_role import denials
 from tests.kit.lab.recovery import end_hooks_of_the_terminated
@@ -198,10 +200,29 @@ def test_the_price_is_that_of_what_it_makes(applied: Terraform) -> None:
         "Network Load Balancer": len(made(applied, "aws_lb")),
         "KMS key": len(made(applied, "aws_kms_key")),
         "metrics in CloudWatch alarms": metrics,
-        "metric of the agents": 1,
+        "metrics of the agents": len({*Metric} - {Metric.OLD_IMAGE}),
+        "CloudWatch dashboard": len(made(applied, "aws_cloudwatch_dashboard")),
         "agents' calls to CloudWatch": group["desired_capacity"],
         "log archive": int("archive_interval" not in applied.outputs()["config_toml"]),
     }
+
+
+def test_the_dashboard_has_every_alarm_and_what_the_agents_send_each_minute(applied: Terraform) -> None:
+    (dashboard,) = made(applied, "aws_cloudwatch_dashboard")
+    alarms, *graphs = (widget["properties"] for widget in json.loads(dashboard["dashboard_body"])["widgets"])
+    assert sorted(alarms["alarms"]) == sorted(each["arn"] for each in made(applied, "aws_cloudwatch_metric_alarm"))
+
+    lines = [line for graph in graphs for line in graph["metrics"]]
+    cluster = made(applied, "aws_autoscaling_group")[0]["name"]
+    sent = [[NAMESPACE, metric, DIMENSION, cluster] for metric in Metric if metric is not Metric.OLD_IMAGE]
+    assert [line for line in lines if line[0] == NAMESPACE] == sent
+    assert {line[0] for line in lines} == {NAMESPACE, "AWS/EC2", "AWS/AutoScaling", "AWS/NetworkELB"}
+    assert all(isinstance(word, str) for line in lines for word in line)
+
+    name, policy = dashboard["dashboard_name"], MODULE / "iam-policy-operator.json.tftpl"
+    (region,) = {graph["region"] for graph in graphs}
+    assert f':dashboard/{name}"' in policy.read_text().replace("${cluster}", cluster).replace("${region}", region)
+    assert applied.outputs()["dashboard"].endswith(f"?region={region}#dashboards:name={name}")
 
 
 def made(terraform: Terraform, kind: str) -> list[dict[str, Any]]:

@@ -135,6 +135,16 @@ def test_a_standing_warning_hides_no_full_database(make_production) -> None:
     wait_heading_for(lab, {"needs-operator"})
 
 
+def test_the_dashboards_values_arrive_while_clients_write(make_production) -> None:
+    lab = make_production().lab
+    with Writer(lab):
+        wait_until(lambda: maxima(lab, Metric.LEADER_SYNC), ARRIVES_WITHIN_S, "the leader's time to sync", 2)
+    assert 0 < max(maxima(lab, Metric.LEADER_SYNC).values()) < 10_000
+    assert 0 < max(maxima(lab, Metric.QUOTA_USED).values()) < 1
+    assert max(maxima(lab, Metric.VOTERS_THAT_MAY_FAIL).values()) == 1
+    assert maxima(lab, Metric.AT_RISK)
+
+
 @contextmanager
 def denying_backups(lab: Lab) -> Iterator[None]:
     role = RolePolicy(lab)

@@ -1,6 +1,7 @@
 """Which problems raise the CloudWatch alarm, and what each agent sends. No operator looks at these summaries."""
 
 import logging
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -8,6 +9,7 @@ from functools import partial
 import pytest
 
 from agent.daemon.alarm_sender import AlarmSender, pause_after
+from agent.model.aws.alarm import Metric
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision.advice import repair, wait
 from agent.model.faults import CallError, Refused, Unavailable
@@ -112,11 +114,11 @@ class Agents:
     def _new_sender(self, name: InstanceId) -> AlarmSender:
         return AlarmSender(self.scene.agents[name], partial(self._send, name), lambda: self.scene.now)
 
-    def _send(self, name: InstanceId, value: int) -> None:
+    def _send(self, name: InstanceId, values: Mapping[Metric, float]) -> None:
         self.scene.passes(0.01)
         if name in self.cut_off:
             raise self.error
-        self._sent[name] = value
+        self._sent[name] = int(values[Metric.NEEDS_OPERATOR])
 
 
 @pytest.fixture

@@ -50,5 +50,5 @@ class Assumption(StrEnum):
     VERSIONS = "Old versions and Object Lock keep deleted backups for `--as-of`"
     COPIES = "S3 replicates the backups into the copy, and reports its failures"
     PEOPLE = "The policies of a viewer and an operator suffice, also for Session Manager"
-    OTHER_ALARMS = "The other CloudWatch alarms fire, and an alarm's email arrives"
+    OTHER_ALARMS = "The other CloudWatch alarms fire, an alarm's email arrives, and the dashboard shows its graphs"
     OTHERS = "Spot notices, warm pools, root volume replacement and Route 53 work as documented"

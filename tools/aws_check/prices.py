@@ -37,8 +37,9 @@ PARTS = (
     Part("Network Load Balancer (0.0225 an hour, and 0.006 an NLCU of traffic)", 1, by_the_hour(0.0225)),
     Part("KMS key", 1, 1.00),
     Part("metrics in CloudWatch alarms (0.10 each)", 8, 0.10),
-    Part("metric of the agents (0.30 each)", 1, 0.30),
+    Part("metrics of the agents (0.30 each)", 5, 0.30),
     Part("agents' calls to CloudWatch (one a minute, 0.01 for 1,000)", 3, by_the_hour(60 * 0.01 / 1000)),
+    Part("CloudWatch dashboard (an account's first three are free)", 1, 3.00),
     Part("log archive (its requests to S3, if clients write in every second)", 1, 16.00),
 )
 

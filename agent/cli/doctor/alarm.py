@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from agent.aws.cloudwatch import put_metric
+from agent.aws.cloudwatch import put_metrics
 from agent.aws.session import Aws
 from agent.cli.doctor.remedies import remedy_for
 from agent.cli.shared.finding import Finding, ok, warning
@@ -19,7 +19,7 @@ PROBE = Metric.OLD_IMAGE
 def examine(aws: Aws, cluster: str, groups: Sequence[Group]) -> Iterator[Finding]:
     """Send the metric and check the result, if a group of the cluster has the alarm."""
     if any(group.has_alarm for group in groups):
-        yield check(known(lambda: put_metric(aws, cluster, PROBE, 0)))
+        yield check(known(lambda: put_metrics(aws, cluster, {PROBE: 0})))
 
 
 def check(failure: Unknown | None) -> Finding:

@@ -1,4 +1,4 @@
-"""The names of the metrics behind the agents' CloudWatch alarms, and what `doctor` reads of those alarms.
+"""The names of the metrics that the agents send to CloudWatch, and what `doctor` reads of their alarms.
 
 Users' own alarms rely on the names.
 """
@@ -18,10 +18,17 @@ DIMENSION = "Cluster"
 
 
 class Metric(StrEnum):
-    """What the agents send, for the alarms."""
+    """What the agents send."""
 
+    # For the alarms
     NEEDS_OPERATOR = "NeedsOperator"  # an `Urgency`
     OLD_IMAGE = "OldImage"  # 1 while the image is old
+
+    # For the dashboard
+    QUOTA_USED = "QuotaUsedPercent"
+    VOTERS_THAT_MAY_FAIL = "VotersThatMayFail"
+    AT_RISK = "SecondsAtRisk"
+    LEADER_SYNC = "LeaderSyncMilliseconds"
 
 
 class Urgency(IntEnum):

@@ -40,6 +40,11 @@ output "etcdctl" {
   ]) : "export ETCDCTL_ENDPOINTS=${local.endpoint}${local.etcdctl_files} && ${local.first_request}"
 }
 
+output "dashboard" {
+  description = "The address of the cluster's CloudWatch dashboard in AWS's console. The operator policy can open it."
+  value       = "https://${local.console}/cloudwatch/home?region=${local.region}#dashboards:name=${aws_cloudwatch_dashboard.this.dashboard_name}"
+}
+
 output "bucket" {
   description = "The bucket with the generation records and snapshots."
   value       = aws_s3_bucket.this.id

@@ -32,7 +32,7 @@ locals {
   policy_for = {
     for holder, policy in local.policy_without_sids : holder => length(policy) <= 6144 ? policy : replace(
       replace(policy, "/\\[(\"[^\"]*\")\\]/", "$1"),
-      "/\"(autoscaling:(?:Cancel|Complete|Record|Terminate)|ec2:Describe(?:ApplicationStatus|Volumes))\\w*\"(?:,\"ec2:Describe(?:ApplicationStatus|Volumes)\\w+\")*/", "\"$1*\""
+      "/\"(autoscaling:(?:Cancel|Complete|Record|Resume|Suspend|Terminate)|cloudwatch:DescribeAlarms|ec2:Describe(?:ApplicationStatus|Volumes))\\w*\"(?:,\"(?:cloudwatch:DescribeAlarms|ec2:Describe(?:ApplicationStatus|Volumes))\\w+\")*/", "\"$1*\""
     )
   }
 }
