@@ -9,6 +9,7 @@ import json
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import count
 
 import pytest
@@ -116,12 +117,12 @@ def test_stopped_agents_raise_the_urgent_alarm(make_production) -> None:
     wait_heading_for(lab, {"urgent"})
 
 
-def test_a_standing_warning_hides_no_full_database(make_production) -> None:
+def test_a_standing_hazard_hides_no_full_database(make_production) -> None:
     production = make_production(merged(QUICKER, {"etcd": {"quota_backend_bytes": 32 << 20}}))
     lab, numbers = production.lab, count()
-    lab.aws("autoscaling").suspend_processes(AutoScalingGroupName=CLUSTER, ScalingProcesses=["ReplaceUnhealthy"])
-    for instance in lab.instances():  # its agent then reads the group now, and not within the hour
-        production.type_on(instance.id, "etcd-asg-agent status")
+    lab.aws("autoscaling").update_auto_scaling_group(AutoScalingGroupName=CLUSTER, HealthCheckType="ELB")
+    status = partial(production.type_on, lab.instances()[0].id, "etcd-asg-agent status")
+    wait_until(lambda: "Healthy, but" in status(), ARRIVES_WITHIN_S, "an agent to read the setting before its hour", 5)
     wait_heading_for(lab, {"needs-operator"})
 
     leader = roles(lab).leader
