@@ -30,6 +30,7 @@ from tests.kit.lab.shell import type_on
 from tests.kit.manual import fetching
 from tests.kit.manual.calls import SHORT_FORMS
 from tests.kit.manual.pages import Block, Blocks, all_blocks, runs, tokens
+from tools.aws_check.alarm import Alarm
 
 pytestmark = [*MARKS, *NEEDS_A_FIREWALL, pytest.mark.tier("release")]
 
@@ -82,6 +83,7 @@ def test_the_readmes_cluster_is_operated_with_the_access_that_its_block_gives(bl
     client = Client(application.machine(machine_in("app", user)), outputs["fetch_commands"]["app"], outputs["etcdctl"])
     write_the_first_key(client, readme)
     operator.wait_healthy()
+    assert_no_alarm_stands(lab)
 
     assert_the_access(lab)
     assert_the_page_shows_the_same(lab, outputs)
@@ -295,6 +297,21 @@ def replace_the_leader(operator: Operator, page: Page) -> None:
 
 
 # ---- the alarm, and the CA ------------------------------------------------------------------------------------------
+
+
+def assert_no_alarm_stands(lab: Lab) -> None:
+    """`status` makes each agent read the account. Every value of the next two minutes must then be 0."""
+    cloudwatch, began = lab.aws("cloudwatch"), datetime.now(UTC)
+    alarms = [Alarm(cloudwatch, f"prod-etcd-{name}") for name in ("needs-operator", "urgent")]
+    for instance in lab.instances():
+        type_on(lab, instance.id, Block("a test", "etcd-asg-agent status"))
+
+    def values() -> list[float]:
+        return [value for alarm in alarms for value in alarm.values(within=datetime.now(UTC) - began)]
+
+    wait_until(lambda: len(values()) >= 2 * len(alarms), WITHIN_S, "the data points of two minutes", 2)
+    assert set(values()) == {0}
+    assert Alarm(cloudwatch, "prod-etcd-old-image").values() == []
 
 
 def fail_the_backups(operator: Operator) -> None:
