@@ -25,7 +25,7 @@ LEADER = "leader"  # another member leads
 HOLD = "hold"  # a hold was set or released
 SETTINGS = "settings"  # the published settings have changed; as an aspect, an instance's file has
 SNAPSHOT = "snapshot"  # a snapshot was taken
-PROBLEM = "problem"  # with its label: a problem that degrades the cluster began or ended
+PROBLEM = "problem"  # with its label: a problem began or ended
 
 IN_THE_RECORD = (GENERATION, REPLAY, UNUSED_DATA)
 """The subjects whose changes `history` reads from the generations' records. Agents do not upload these changes."""

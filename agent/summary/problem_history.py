@@ -1,4 +1,4 @@
-"""Records in the history when each problem that degrades the cluster began, and when it ended.
+"""Records in the history when each problem began and ended that degrades the cluster, or raises an alarm.
 
 A line has the fixed sentence of the problem's kind. A beginning adds the problem's `specifics`, or else its instances.
 The problem's own text may quote a key or an error, and viewers read the history.
@@ -18,6 +18,7 @@ from datetime import datetime, timedelta
 
 from agent.model.change import PROBLEM, Change, Turn
 from agent.model.decision.reasons import Reason
+from agent.summary.alarm import alarming
 from agent.summary.changes import SAME_WITHIN, alert_of, of_alert, shows_a_quorum, shows_no_quorum
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import EtcdState, Problem, Summary
@@ -25,7 +26,6 @@ from agent.summary.views import AgentView
 from agent.summary.wording import listed
 
 TOLD_OTHERWISE = {
-    Kind.ASSEMBLING: "generation 1 was created",
     Kind.FORMING: "generation 7 was created, and its first leader",
     Kind.GENERATION_LOST: "the agents proved that generation 7 had lost its quorum",
     Kind.MOVED: "generation 7 was created to fence this site",
@@ -43,6 +43,8 @@ HIDDEN_BY = {
     Kind.BACKUPS_DENIED: {Kind.READ_DENIED},  # an agent that starts during the denial cannot even begin a backup
     Kind.READ_DENIED: {Kind.BACKUPS_DENIED},  # once the cluster needs no repair, only the backups state the denial
     Kind.NEEDS_OPERATOR: {Kind.AGENT_ALERTS},  # any alert of an agent takes the place of that agent's cause
+    Kind.CERTIFICATE_DUE: {Kind.CLIENT_TLS_FAILS, Kind.PEER_TLS_FAILS},
+    Kind.AUTHORITY_DUE: {Kind.CLIENT_TLS_FAILS, Kind.PEER_TLS_FAILS},
 }
 """`status` may show one of the kinds on the right in place of that on the left, which has not ended then."""
 
@@ -52,6 +54,7 @@ HIDDEN_BY_ALERT = {Kind.DISK_LOW: Reason.DISK_FULL, Kind.LOCKED_OUT: Reason.LOCK
 OFTEN_BRIEF = frozenset(
     {
         Kind.NO_QUORUM,
+        Kind.ASSEMBLING,
         Kind.QUORUM_UNKNOWN,
         Kind.READ_UNREACHABLE,
         Kind.READ_OURS,
@@ -97,7 +100,7 @@ class ProblemHistory:
 
     started_at: datetime | None = None  # the time of its first summary
     ever_shown: frozenset[Kind] = frozenset()
-    degrading_since: Mapping[Kind, datetime] = frozendict()  # those that no other line tells of
+    untold_since: Mapping[Kind, datetime] = frozendict()  # those that no other line tells of
     absent_since: Mapping[Kind, datetime] = frozendict()  # the open problems that no agent shows
 
     def after(self, summary: Summary, views: Iterable[AgentView], history: Sequence[Change]) -> ProblemHistory:
@@ -107,7 +110,8 @@ class ProblemHistory:
         open_kinds = [kind for kind in lines if lines[kind][-1].turn is not Turn.ENDED]
 
         # 1. What this agent shows. Soon after its start, it may yet find a problem that was open at that start.
-        own = {_KINDS[problem.label] for problem in summary.problems if problem.label in _KINDS}
+        problems = (*summary.problems, *_old_image(summary))
+        own = {_KINDS[problem.label] for problem in problems if problem.label in _KINDS}
         started_at = self.started_at or now
         ever_shown = self.ever_shown | own
         inherited = {kind for kind in open_kinds if lines[kind][-1].at < started_at}
@@ -116,12 +120,12 @@ class ProblemHistory:
 
         # 2. The beginnings, and this agent's alert if its line is missing.
         untold = _untold(summary, history)
-        degrading_since = {
-            kind: self.degrading_since.get(kind) or _began_at(problem, now) for kind, problem in untold.items()
+        untold_since = {
+            kind: self.untold_since.get(kind) or _began_at(problem, now) for kind, problem in untold.items()
         }
         found = [
             _beginning(kind, untold[kind], since, lines.get(kind, ()))
-            for kind, since in degrading_since.items()
+            for kind, since in untold_since.items()
             if kind not in open_kinds and (kind not in OFTEN_BRIEF or now - since >= BRIEF)
         ]
         found += _own_alert(summary, history, started_at)
@@ -145,7 +149,7 @@ class ProblemHistory:
             if now - since >= (STAYS_AWAY_FOR if last.turn is Turn.RECURS else doubt):
                 found.append(line(kind, Turn.ENDED, _after(last, since)))
 
-        return ProblemHistory(tuple(found), shown, started_at, ever_shown, degrading_since, absent_since)
+        return ProblemHistory(tuple(found), shown, started_at, ever_shown, untold_since, absent_since)
 
 
 def ended_with_their_agents(history: Sequence[Change], lost_at: datetime) -> Iterator[Change]:
@@ -174,14 +178,22 @@ def _lines_by_kind(history: Sequence[Change]) -> dict[Kind, list[Change]]:
 
 
 def _untold(summary: Summary, history: Sequence[Change]) -> dict[Kind, Problem]:
-    """Return the most urgent problem of each kind that degrades the cluster, and of which no other line tells."""
+    """Return the most urgent problem of each kind that needs a line, and of which no other line tells."""
     told = {*TOLD_OTHERWISE, *_told_this_time(summary, history)}
+    # Every new cluster waits for its instances, so that counts only by the alarm.
+    degrading = (problem for problem in summary.problems if problem.degrades and not Kind.ASSEMBLING.matches(problem))
     untold: dict[Kind, Problem] = {}
-    for problem in summary.problems:
+    for problem in (*degrading, *alarming(summary), *_old_image(summary)):
         kind = _KINDS.get(problem.label or "")
-        if problem.degrades and kind is not None and kind not in told:
+        if kind is not None and kind not in told:
             untold.setdefault(kind, problem)
     return untold
+
+
+def _old_image(summary: Summary) -> Iterator[Problem]:
+    """Yield what raises the alarm `old-image`. It changes no verdict, so it is not among the summary's problems."""
+    if summary.image is not None and summary.image.image.is_old(summary.at):
+        yield Kind.OLD_IMAGE.problem("the image is old", instances=summary.image.instances, degrades=False)
 
 
 def _told_this_time(summary: Summary, history: Sequence[Change]) -> Iterator[Kind]:

@@ -86,6 +86,7 @@ def open_problems(history: dict[str, Any]) -> list[str]:
     last_lines = {
         each["subject"]: each["text"] for each in history["changes"] if each["subject"].startswith("problem ")
     }
+    last_lines.pop("problem EtcdNewGeneration", None)  # it raises the alarm for an hour after a recovery
     return [text for text in last_lines.values() if not text.startswith("problem ended")]
 
 

@@ -181,3 +181,15 @@ def test_nothing_is_sent_without_the_tag_or_a_date(scene):
     asks_for_the_alarm(scene, B)
     assert Agent(scene, A, OLD).sends == 0
     assert Agent(scene, B, None).sends == 0
+
+
+def test_history_has_the_start_and_the_end_of_an_old_image(scene):
+    for image in (YOUNG, OLD, OLD, YOUNG, YOUNG):
+        scene.agents[A].image = None
+        Agent(scene, A, image)
+        scene.passes(100)
+        told = [text for text in scene.history(A) if "image" in text]
+    assert told == [
+        f"problem began: an instance runs an image that is over 90 days old ({A})",
+        "problem ended: an instance runs an image that is over 90 days old",
+    ]

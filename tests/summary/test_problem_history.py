@@ -1,4 +1,4 @@
-"""The agents record one beginning and one end of each problem that degrades the cluster."""
+"""The agents record one beginning and one end of each problem that degrades the cluster or raises an alarm."""
 
 import re
 from dataclasses import replace
@@ -10,11 +10,12 @@ from agent.daemon.summary.summariser import Summariser
 from agent.model.bucket.recorded_changes import for_viewers
 from agent.model.change import MOST_KEPT, Change, Turn
 from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.advice import repair, wait
 from agent.model.decision.reasons import Reason
 from agent.model.known import Unknown, UnknownReason
 from agent.summary import changes
-from agent.summary.problem_history import ProblemHistory, line
-from agent.summary.problem_kinds import Kind
+from agent.summary.problem_history import TOLD_OTHERWISE, ProblemHistory, line
+from agent.summary.problem_kinds import Alarm, Kind
 from agent.summary.values import AgentState, Problem
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C
@@ -60,9 +61,31 @@ def test_every_kind_has_a_fixed_sentence_that_no_agent_changes_or_mistakes(kind:
     for turn in Turn:
         change = line(kind, turn, NOW)
         assert (change.turn, change.aspect) == (turn, kind.label)
-        assert for_viewers(change) == change
+        assert for_viewers(change) == change == change.clipped()
         assert not change.may_quote_etcd
         assert not changes.shows_a_quorum(change)
+
+
+def turns_of(scene: Scene, problem: Problem) -> list[Turn | None]:
+    """Return what the history gets for a problem that an agent shows for some minutes."""
+    state, history = ProblemHistory(), []
+    healthy = scene.summary()
+    for step, problems in enumerate([(problem,)] * 3 + [()] * 3):
+        state = state.after(replace(healthy, at=START + timedelta(minutes=step), problems=problems), [], history)
+        history += state.found
+    return [change.turn for change in history]
+
+
+@pytest.mark.parametrize("kind", [kind for kind in Kind if kind.label and kind not in TOLD_OTHERWISE])
+def test_a_warning_has_a_beginning_and_an_end_if_it_raises_the_alarm(scene: Scene, kind: Kind) -> None:
+    warning = kind.problem("it is so", degrades=False).advising(repair("repair it"))
+    assert turns_of(scene, warning) == ([] if kind.value.alarm is Alarm.NEVER else [Turn.BEGAN, Turn.ENDED])
+
+
+def test_a_first_cluster_is_a_problem_only_once_it_needs_an_operator(scene: Scene) -> None:
+    assembling = Kind.ASSEMBLING.problem("the cluster has not formed yet")
+    assert turns_of(scene, assembling.advising(wait("the agents", "form it", timedelta(minutes=10)))) == []
+    assert turns_of(scene, assembling.advising(repair("see the logs"))) == [Turn.BEGAN, Turn.ENDED]
 
 
 def test_three_agents_tell_one_story(scene: Scene) -> None:
@@ -82,7 +105,6 @@ def test_a_line_has_the_time_that_status_gives_and_nothing_of_the_problems_text(
     text = "problem began: a database has reached its quota"
     assert lines(since=since) == (Change(since, "problem database-full", text, Turn.BEGAN),)
     assert lines(since=NOW - timedelta(days=2))[0].at == START, "that is the time of a cause"
-    assert lines(degrades=False) == ()
 
 
 def test_a_beginning_says_which_agent_has_not_reached_the_quorum(scene: Scene) -> None:
@@ -186,6 +208,8 @@ def test_no_problem_ends_while_there_is_no_quorum_to_show_it(scene: Scene) -> No
         (Kind.ARCHIVE_BEHIND, Kind.READ_DENIED.problem("i-a cannot read the bucket")),
         (Kind.READ_DENIED, Kind.BACKUPS_DENIED.problem("S3 denies the backups")),
         (Kind.NEEDS_OPERATOR, Kind.AGENT_ALERTS.problem("i-a needs an operator")),
+        (Kind.CERTIFICATE_DUE, Kind.CLIENT_TLS_FAILS.problem("new clients cannot connect")),
+        (Kind.AUTHORITY_DUE, Kind.PEER_TLS_FAILS.problem("members cannot reconnect")),
         (Kind.DISK_LOW, Kind.AGENT_ALERTS.problem("i-a needs an operator", cause_entry=Reason.DISK_FULL)),
         (Kind.LOCKED_OUT, Kind.AGENT_ALERTS.problem("i-a needs an operator", cause_entry=Reason.LOCKED_OUT)),
     ],

@@ -12,7 +12,7 @@ it is a problem's `kind`, or else its `entry`. It links to the runbook, unless t
 
 The [alerts](alert-rules.md) in a row report the same condition, often after a delay. `EtcdProblem` reports
 a problem that lasts for 15 minutes without an alert, except a hold or a handover. `alarm-unsent` is not in the metric,
-and raises no alert.
+and raises no alert. `EtcdImageOld` is only the line `image` of `status`, and has an alarm of its own.
 
 The column *alarm* says whether a problem counts for the CloudWatch alarm
 [`needs-operator`](../tasks/monitoring.md#without-prometheus). *With a step* means only while `status` advises a step.

@@ -70,10 +70,10 @@ Shows what changed, oldest first, with times in UTC.
 From the bucket: generations and their replays, the kept snapshots, the newest
 {RESTORE_TESTS} restore tests, and the names of changed settings. Also what the agents saw,
 such as changes of members, their versions, the leader and the hold, and when
-each problem that degrades the cluster began and ended. And what commands
-changed, with the operator. The Terraform module keeps those for {EXPIRES_AFTER.days} days. They
-are in small objects, of which the newest {USUAL_OBJECTS} are read, or {MOST_OBJECTS} with --since,
---all, --brief or more lines.
+each problem began and ended that degrades the cluster or raises an alarm. And
+what commands changed, with the operator. The Terraform module keeps those for
+{EXPIRES_AFTER.days} days. They are in small objects, of which the newest {USUAL_OBJECTS} are read, or
+{MOST_OBJECTS} with --since, --all, --brief or more lines.
 
 From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's
 agent saw, also those that the bucket lacks. Off an instance, the cluster's

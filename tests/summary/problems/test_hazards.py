@@ -94,3 +94,8 @@ def test_a_hazard_counts_in_a_group_that_waits_but_not_once_it_has_handed_over(l
     summary = scene.summary_with(JUDGED_BY_ELB)
     assert summary.stands_aside
     assert bool(alarming(summary)) is counts
+
+
+def test_history_names_the_hazard(scene):
+    began = scene.summary_with(JUDGED_BY_ELB).changes[-1]
+    assert began.text == "problem began: a setting in AWS endangers the quorum (load-balancer-health-check)"
