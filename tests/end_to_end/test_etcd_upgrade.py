@@ -82,6 +82,7 @@ def step_back(lab: Lab, roll: etcd_upgrade.Roll, line: str) -> None:
     roll(line)
     assert f"for etcd {line}." in upgrade(lab, "back", "--to", line)
     wait_until(lambda: all(notes(each) == [] for each in lab.instances()), 30, "the warning to end")
+    wait_until(lambda: "a lost quorum needs" not in on_machine(lab, lab.instances()[0], "status").stdout, 30, "no risk")
 
 
 def there_and_back(lab: Lab, roll: etcd_upgrade.Roll) -> None:

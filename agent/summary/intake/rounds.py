@@ -37,6 +37,7 @@ from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.names import external_name, runbook_entry
 from agent.model.decision.tasks import NoTask, TaskEnded, TaskState, blocking_task, can_be_spared
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of, voter_target
+from agent.model.etcd.flags import unfit_flags
 from agent.model.etcd.members import MemberEntry
 from agent.model.etcd.risky_flags import ISSUED_KEYS, risky_flags
 from agent.model.etcd.versions import minor_of
@@ -206,10 +207,15 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
     observed = round_.observation
     memory = round_.memory
     manifest = memory.snapshots.manifest
+    known = None
+    if manifest is not None:
+        known = views.KnownManifest(str(manifest.name), manifest.raft_index, manifest.etcd_version)
     report = memory.attempts.filed_report
     has_quorum = isinstance(observed.membership, Membership)
     # With a quorum, the last report is of an outage that has ended, and says nothing about the present data.
     is_damaged = not has_quorum and report is not None and report.data is ReportedData.DAMAGED
+    line = minor_of(known_or(observed.etcd_version, ""))
+    unfit = () if line is None else unfit_flags(dict(policy.etcd_extra), line)
 
     # The memory has monotonic times. `dated`, or adding `clock_step`, turns them into wall times.
     return views.AgentView(
@@ -234,9 +240,10 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
             (str(member), at + observed.clock_step) for member, at in memory.health.stalled_since(observed.now).items()
         ),
         shipper=_shipper(observed, memory),
-        snapshot=None if manifest is None else views.KnownManifest(str(manifest.name), manifest.raft_index),
+        snapshot=known,
         volume=observed.disk.volume if isinstance(observed.disk, Disk) else None,
         risky_flags=_risky_flags(observed, memory, policy),
+        refused_flags=tuple(flag for flag in unfit if flag.refused),
         outages=failing_services_in(observed, memory),
         retried=retried_in(observed, memory),
         tls=_tls(observed, memory),
