@@ -10,6 +10,7 @@ from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 
+from agent.model.bucket.log_archive import ShippingState
 from agent.model.commands import PROGRAM
 from agent.model.decision.advice import repair, run
 from agent.model.known import UnknownReason
@@ -25,13 +26,17 @@ NO_SNAPSHOT_FOR = timedelta(minutes=30)
 SNAPSHOT_OLD_AFTER = timedelta(hours=1)
 """These two times are those of the alerts EtcdNoSnapshot and EtcdSnapshotOld."""
 
+ALLOW_THE_ARCHIVE = (
+    "as an AWS administrator, allow the instance role to write it, or set snapshots.archive_interval to 0 to do without"
+)
+
 _restore_access = partial(steps.before_any_termination, "restore the access to the bucket", "until then")
 
 
 def denial(summary: Summary, evidence: Evidence) -> Problem | None:
     """Return the problem that S3 denies the log archive or the snapshots, or None.
 
-    A log archive that was never allowed is no problem: the instance role may lack its statements on purpose.
+    A log archive that was never allowed has lost nothing, and is only a warning (`of_log_archive`).
     """
     archive = summary.backups.log_archive
     errors = {view.instance: view.cause.what for view in evidence.views if view.cause and view.cause.stops_snapshots}
@@ -108,8 +113,11 @@ def of_vanished(summary: Summary) -> Iterator[Problem]:
 
 
 def of_log_archive(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield the problem of a log archive that has stayed behind. A short delay is none, and `denial` has its own."""
+    """Yield the problem of a log archive that has stayed behind, or was never allowed. A short delay is none."""
     archive = summary.backups.log_archive
+    if archive is not None and archive.state is ShippingState.DENIED:
+        what = "the log archive is off, because S3 denies it"
+        yield Kind.ARCHIVE_NOT_ALLOWED.problem(what, degrades=False).advising(repair(ALLOW_THE_ARCHIVE))
     if archive is not None and not archive.has_lost_access and _is_archive_overdue(summary, evidence):
         fix = repair("fix the cause that the line `log archive` gives. Until then, new writes may have no backup")
         yield Kind.ARCHIVE_BEHIND.problem("the log archive has not kept up", since=archive.behind_since).advising(fix)

@@ -1,9 +1,11 @@
 """A denial of the backups is a problem at once. Any other failure shows in the second line until it has lasted."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
+from agent.cli.doctor import log_archive as doctor
 from agent.cli.status.screen import screen
 from agent.model.bucket.log_archive import Shipping
 from agent.model.bucket.log_archive import ShippingState as State
@@ -104,9 +106,20 @@ def test_a_row_repeats_no_further_denial_of_the_bucket(scene: Scene, why: str, s
     ]
 
 
-def test_a_log_archive_that_was_never_allowed_is_no_problem(scene: Scene) -> None:
-    ships(scene, State.DENIED, DENIED, has_worked=False)
-    assert lines_of(scene)[:2] == ["Healthy: 3 of 3 voters answer.", "Nothing to do."]
+@pytest.mark.parametrize(
+    ("denial", "fix"),
+    [(Denial(role_can_help=True, sid="WriteLogArchive"), "WriteLogArchive"), (Denial(role_can_help=False), ERROR)],
+)
+def test_a_log_archive_that_was_never_allowed_is_a_warning_with_doctors_advice(scene, denial, fix) -> None:
+    ships(scene, State.DENIED, replace(DENIED, denial=denial), has_worked=False)
+    summary = scene.summary()
+    assert summary.verdict.startswith("Healthy, but the log archive is off")
+    assert alarming(summary) == [summary.problems[0]]
+    assert "snapshots.archive_interval" in summary.todo
+    assert fix in "".join(lines_of(scene))
+
+    (finding,) = doctor.check(timedelta(seconds=1), "3.7.5", summary.backups.log_archive)
+    assert summary.advice[0].what in finding.fix
 
 
 def test_a_passing_error_keeps_its_grace(scene: Scene) -> None:

@@ -31,6 +31,7 @@ def has_installed(scene: Scene, version: str, manifest=None, extra=()) -> None:
     example = ex.a_healthy_three(C).seeing(
         etcd_version=version, installation=Installation(version, 2**31, Credentials())
     )
+    del scene.agents[C]  # it restarts, and loads these settings
     scene.plays(replace(example, policy=replace(example.policy, etcd_extra=extra)))
 
 
