@@ -27,14 +27,15 @@ from agent.cli.shared.known import known
 from agent.model.commands import advised, command_line
 from agent.model.faults import Refused
 from agent.model.host.tls import warning_begins
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.units import timestamp
 from agent.settings.schema import Settings
+from agent.summary.problems.tls import INSTALL_RENEWED, RENEWED_BY_AGENT, REPLACE_AUTHORITY, ROTATE_AUTHORITY
 from agent.system import pem_blocks, tls_contexts
 from agent.system.transient_files import transient_file
 
 # Only `tls.mode = "ca"` needs the library cryptography.
-lazy from agent.tls.certificates import server_tls
+lazy from agent.tls.certificates import read_issued, server_tls
 
 MAX_STEPS = 20
 """More steps than any handshake needs."""
@@ -72,7 +73,8 @@ def examine(machine: Machine) -> Iterator[Finding]:
     """
     settings = machine.settings
     account = machine.account
-    yield from check(settings.tls.mode, read(_files(settings), machine.address), account, machine.clock.wall())
+    pairs = read(_files(settings), machine.address)
+    yield from check(settings.tls.mode, pairs, account, machine.clock.wall(), _shared_expiry(settings))
     yield from check_change(settings.tls.also)
     password = settings.auth.password_file
     if password is not None:
@@ -112,6 +114,12 @@ def _files(settings: Settings) -> Mapping[str, Files]:
         str(issued.cert): (issued.cert, issued.key, issued.ca),
         str(issued.peer_cert): (issued.peer_cert, issued.peer_key, issued.peer_ca),
     }
+
+
+def _shared_expiry(settings: Settings) -> datetime | None:
+    """Return when the certificates that the agent has issued expire, if the CA does then too. No renewal helps then."""
+    issued = known_or(known(lambda: read_issued(settings.etcd.data_root)), None) if settings.tls.mode == "ca" else None
+    return issued.expires_at if issued is not None and issued.expires_at == issued.authority_expires_at else None
 
 
 def try_handshake(cert: Path, key: Path, authority: Path, address: str) -> Handshake:
@@ -206,7 +214,9 @@ def _from_certificate(certificate: dict[str, Any]) -> Handshake:
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def check(mode: str, pairs: Sequence[Pair], account: Account | None, now: datetime) -> Iterator[Finding]:
+def check(
+    mode: str, pairs: Sequence[Pair], account: Account | None, now: datetime, shared_expiry: datetime | None = None
+) -> Iterator[Finding]:
     """Check the client and peer `pairs`. There are none if `mode` is "off", or "ca" before the first are issued."""
     if mode == "off":
         summary = "off: traffic is unencrypted, and any client that reaches etcd's ports can read and write"
@@ -218,7 +228,7 @@ def check(mode: str, pairs: Sequence[Pair], account: Account | None, now: dateti
         yield unknown("tls", f'tls.mode is "{mode}", and no files are named', impact, "check the agent's metrics")
 
     for pair in pairs:
-        yield from _pair(pair, now)
+        yield from _pair(pair, now, _fix_with_own_ca(shared_expiry, now) if mode == "ca" else "")
         yield from _skipped(pair)
         yield from _key(pair, account)
 
@@ -238,8 +248,18 @@ def check_change(also: str) -> Iterator[Finding]:
         yield warning("tls", f'tls.also is "{also}"', impact, fix)
 
 
-def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
-    """Check that a certificate and its key load, pass a handshake, and do not expire soon."""
+def _fix_with_own_ca(shared_expiry: datetime | None, now: datetime) -> str:
+    """Return the advice of `status` for a certificate that the agent issues. An operator installs no such file."""
+    if shared_expiry is None:
+        return f"{RENEWED_BY_AGENT}: see {advised('runbook', 'EtcdCertificateExpiresSoon')}"
+    return str(REPLACE_AUTHORITY if shared_expiry <= now else ROTATE_AUTHORITY)
+
+
+def _pair(pair: Pair, now: datetime, with_own_ca: str) -> Iterator[Finding]:
+    """Check that a certificate and its key load, pass a handshake, and do not expire soon.
+
+    `with_own_ca` is the fix for any fault if the agent issues the files, and otherwise empty.
+    """
     check = "tls"
     handshake = pair.handshake
     if isinstance(handshake, Unknown) and handshake.why is UnknownReason.DENIED:
@@ -247,10 +267,11 @@ def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
         yield unknown(check, f"{pair.settings}: {handshake.detail}", impact, "run doctor as root")
     elif isinstance(handshake, Unknown):
         impact = "with these files, etcd does not start, or refuses members or clients"
-        yield failure(check, f"{pair.settings}: {handshake.detail}", impact, "install PEM files that etcd can read")
+        fix = with_own_ca or "install PEM files that etcd can read"
+        yield failure(check, f"{pair.settings}: {handshake.detail}", impact, fix)
     elif handshake.refused:
         impact = "members or clients refuse this instance"
-        fix = (
+        fix = with_own_ca or (
             "issue a certificate from the configured CA, for server and client use (extendedKeyUsage), with "
             "this instance's private address as a subjectAltName"
         )
@@ -263,7 +284,7 @@ def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
         # The warning begins 30 days before the expiry, or with the last fifth of the lifetime if that is later.
         if now > warning_begins(handshake.valid_from, handshake.valid_until):
             impact = "members and clients will refuse this instance; if all expire at once, the cluster is down"
-            yield warning(check, summary, impact, "install renewed files: etcd and the agent reload them automatically")
+            yield warning(check, summary, impact, with_own_ca or INSTALL_RENEWED)
         else:
             yield ok(check, summary)
 

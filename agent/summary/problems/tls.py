@@ -35,6 +35,9 @@ REPLACE_AUTHORITY = run(
     effect=f"it replaces the expired CA, and names the next steps; {AS_OPERATOR}",
     as_operator=True,
 )
+ROTATE_AUTHORITY = run("etcd-asg-agent tls rotate", effect=AS_OPERATOR, as_operator=True)
+RENEWED_BY_AGENT = "The agent renews it once it can read Parameter Store"
+INSTALL_RENEWED = "Install valid certificates; they need no restart."
 INSTALL_FOR_AGENT = "Install a readable tls.ca, and a tls.cert that it signs, with the uses serverAuth and clientAuth."
 PUT_OLD_ONES_BACK = (
     "etcd has not loaded the certificates' CA. Put the old certificates back until the agents have restarted "
@@ -98,9 +101,7 @@ def tls_warnings(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         name, what = first
         yield Kind.CERTIFICATE_DUE.problem(what, degrades=False).advising(repair(_renew(evidence), name))
 
-    rotate = repair("replace it in the bundle")
-    if evidence.policy.tls_mode == "ca":
-        rotate = run("etcd-asg-agent tls rotate", effect=AS_OPERATOR, as_operator=True)
+    rotate = ROTATE_AUTHORITY if evidence.policy.tls_mode == "ca" else repair("replace it in the bundle")
     if first := _first_expiry({name: tls.authority for name, tls in working.items()}, summary.at):
         _, what = first
         yield Kind.AUTHORITY_DUE.problem(what, degrades=False).advising(rotate)
@@ -175,10 +176,10 @@ def _affected(evidence: Evidence, text: Callable[[TlsView], str]) -> _Affected |
     return _Affected(list(texts), texts[first] + ("" if are_alike else f" (on {first})"))
 
 
-def _renew(evidence: Evidence, for_mode_files: str = "Install valid certificates; they need no restart.") -> str:
+def _renew(evidence: Evidence, for_mode_files: str = INSTALL_RENEWED) -> str:
     """Return the advice for renewing a certificate. In the mode `ca` the agent renews it, and else the operator."""
     if evidence.policy.tls_mode == "ca":
-        return "The agent renews it once it can read Parameter Store: run `etcd-asg-agent doctor` there."
+        return f"{RENEWED_BY_AGENT}: run `etcd-asg-agent doctor` there."
     return for_mode_files
 
 

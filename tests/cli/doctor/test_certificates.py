@@ -14,9 +14,16 @@ from agent.cli.doctor.file_info import Account, FileInfo
 from agent.cli.shared.finding import Level
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
+from agent.summary.evidence import Evidence
+from agent.summary.intake.rounds import Roster
+from agent.summary.problems.tls import failing_connections, tls_warnings
+from agent.summary.views import Expiry, Facts, TlsView
 from tests.kit.examples.bundles import BOM
+from tests.kit.examples.cluster import NOW
+from tests.kit.examples.rounds import POLICY
 from tests.kit.finding_levels import levels
 from tests.kit.tls_material import Authority
+from tests.summary.scene import Scene
 
 ADDRESS = "10.0.1.5"
 
@@ -172,3 +179,25 @@ def test_a_shell_reads_the_key_in_its_fix(mode: int, owner_id: int, fix: list[st
     key = FileInfo(Path('/etc/ann\'s "own" key'), "etcd", owner_id, mode)
     _, found = check("files", [replace(pair(60), key=key)], Account("etcd", 998), NOON)
     assert shlex.split(found.fix) == [*fix, str(key.path)]
+
+
+@pytest.mark.parametrize(
+    ("days_left", "ends_with_the_ca", "advice"),
+    [
+        (10, False, "The agent renews it"),
+        (-1, False, "The agent renews it"),
+        (10, True, "tls rotate"),
+        (-1, True, "tls init"),
+    ],
+)
+def test_with_the_agents_ca_the_advice_is_that_of_status(days_left: int, ends_with_the_ca: bool, advice: str) -> None:
+    end = NOW + timedelta(days=days_left)
+    handshake = Handshake("", end - timedelta(days=365), end) if days_left > 0 else Handshake("it has expired")
+    (finding,) = check("ca", [Pair("client.pem", handshake, None)], None, NOW, *([end] if ends_with_the_ca else []))
+    assert advice in finding.fix
+
+    expiry = Expiry("client.pem", end)
+    view = TlsView(client_fault=handshake.refused, certificate=expiry, authority=expiry if ends_with_the_ca else None)
+    evidence = Evidence(NOW, replace(POLICY, issues_certificates=True), "i-a", Roster(), Facts(), {}, {}, own_tls=view)
+    (problem,) = (*failing_connections(evidence), *tls_warnings(Scene().summary(), evidence))
+    assert advice in problem.todo
