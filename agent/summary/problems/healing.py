@@ -34,17 +34,17 @@ def of_hazards(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     }
     for finding in findings(evidence.prerequisites):
         if isinstance(finding.check, Hazard) and not is_stated.get(finding.check):
-            yield _problem(finding).advising(_fix(finding))
+            yield problem_of(finding).advising(_fix(finding))
 
 
 def of_healing(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield a warning for each other finding, with its fix."""
     for finding in findings_beside(summary, evidence.prerequisites):
         if isinstance(finding.check, Need):
-            yield _problem(finding).advising(_fix(finding))
+            yield problem_of(finding).advising(_fix(finding))
 
 
-def _problem(finding: AccountFinding) -> Problem:
+def problem_of(finding: AccountFinding) -> Problem:
     kind = Kind.TARGET_GROUP_DETACHED if finding.check is Need.TARGET_GROUPS else Kind.CANNOT_HEAL
     if isinstance(finding.check, Hazard):
         kind = Kind.QUORUM_ENDANGERED
@@ -52,7 +52,7 @@ def _problem(finding: AccountFinding) -> Problem:
 
 
 def _fix(finding: AccountFinding, *, with_reason: bool = False) -> Step:
-    what = f"{_problem(finding).what}: {finding.remedy}" if with_reason else finding.remedy
+    what = f"{problem_of(finding).what}: {finding.remedy}" if with_reason else finding.remedy
     return replace(repair(what, by_hand=finding.command), forbids_termination=finding.forbids_termination)
 
 
