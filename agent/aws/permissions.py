@@ -84,7 +84,6 @@ IMAGE_CALLS = ("ec2:DescribeVolumes",)
 UPLOAD_CALLS = ("s3:PutObject", "s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
 HOLDERS_ACCOUNT = "${aws:PrincipalAccount}"  # IAM puts the account of the policy's holder in its place
 CLIENT_FILES = "declared clients/"  # as the key of a call to SSM, it tells their statement from those of the CAs
-LONGEST_MODULE_NAME = 24
 VOLUME_CARE = ("ec2:CreateSnapshot", "ec2:ModifyVolume")  # an operator snapshots or enlarges a volume
 
 
@@ -148,7 +147,6 @@ class Feature(StrEnum):
     KEPT_VOLUMES = "with volumes.kept"
     VOLUMES_KMS_KEY = "with volumes.kms_key_id"
     LAUNCH_TEMPLATES = "with see_launches"  # a variable of the Terraform module
-    DASHBOARD = "with the Terraform module"
 
 
 @dataclass(frozen=True, slots=True)
@@ -704,7 +702,6 @@ TABLE = (
         "open the cluster's dashboard",
         Resource.DASHBOARD,
         ("cloudwatch:GetDashboard",),
-        only=Feature.DASHBOARD,
         holders=OPERATOR,
     ),
     Permission(
@@ -712,7 +709,6 @@ TABLE = (
         "let the console find that dashboard, and fill it",
         Resource.EVERYTHING,
         ("cloudwatch:DescribeAlarms", "cloudwatch:GetMetricData", "cloudwatch:ListDashboards"),
-        only=Feature.DASHBOARD,
         holders=OPERATOR,
     ),
     # The next five statements together allow a session of Session Manager, with a shell or a tunnel.
@@ -831,8 +827,6 @@ class Scope:
             Feature.KEPT_VOLUMES: self.volumes is not None,
             Feature.VOLUMES_KMS_KEY: self.volumes is not None and bool(self.volumes_key_id),
             Feature.LAUNCH_TEMPLATES: bool(self.user_data_region),
-            # No setting says that the module made the cluster. But a longer name rules it out, and needs the room.
-            Feature.DASHBOARD: len(self.owner.cluster) <= LONGEST_MODULE_NAME,
         }
         return only is None or needed[only]
 

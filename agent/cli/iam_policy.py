@@ -7,6 +7,7 @@ scope that is not enough for the holder, and shortens a policy that is too long 
 
 import argparse
 import json
+import re
 from typing import Any
 
 from agent.aws.permissions import Holder, policy
@@ -122,6 +123,9 @@ def show_policy(args: argparse.Namespace) -> int:
         document = _without_names(document)
     if holder is not Holder.INSTANCE and _size(document) > MANAGED_POLICY_CHARACTERS:
         document = _shortened(document)
+        if _size(_without_dashboard(document)) <= MANAGED_POLICY_CHARACTERS < _size(document):
+            document = _without_dashboard(document)
+            console.note("etcd-asg-agent: to fit a managed policy, it lacks the rights to open the module's dashboard")
 
     console.result(document)
     if settings.named is not None:  # with `--cluster`
@@ -151,6 +155,12 @@ def _shortened(document: dict[str, Any]) -> dict[str, Any]:
             # IAM accepts a single value without the brackets of a list.
             statement |= {part: statement[part][0] for part in ("Action", "Resource") if len(statement[part]) == 1}
     return shorter
+
+
+def _without_dashboard(document: dict[str, Any]) -> dict[str, Any]:
+    """Return the policy without the dashboard's actions and its ARN, which no command needs."""
+    of_dashboard = r'"(cloudwatch:(Get|List)\w+|arn:[\w-]+:cloudwatch::[^"]*)",'  # each has a successor in its list
+    return dict(json.loads(re.sub(of_dashboard, "", json.dumps(document))))
 
 
 def _without_names(document: dict[str, Any]) -> dict[str, Any]:

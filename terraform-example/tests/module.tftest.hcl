@@ -171,6 +171,11 @@ run "the_policies_fit_with_long_names" {
     condition     = length(output.operator_policy) <= 6144 && strcontains(jsonencode(jsondecode(output.operator_policy)), "ssm.*.amazonaws.com")
     error_message = "it must fit into a managed policy, and cover the authority's key"
   }
+
+  assert {
+    condition     = !strcontains(lower(output.operator_policy), "dashboard")
+    error_message = "with such names it has no room for the dashboard"
+  }
 }
 
 # Before the first apply, because an existing role refuses another path.

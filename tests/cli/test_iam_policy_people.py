@@ -274,19 +274,23 @@ def with_every_feature(name, bucket, groups, prefix="etcd"):
 
 
 @pytest.mark.parametrize(
-    ("name", "bucket", "groups", "prefix"),
+    ("name", "bucket", "groups", "prefix", "opens_dashboard"),
     [
-        (LONGEST_NAME, "acme-etcd-123456789012", 0, "etcd"),
-        (LONGEST_NAME, "acme-etcd-123456789012", 1, "etcd"),
-        ("n" * 28, f"{'n' * 28}-etcd-123456789012", 3, "etcd"),
-        ("n" * 24, f"{'n' * 24}-etcd-123456789012", 3, "etcd"),
-        ("n" * 24, LONGEST_BUCKET, 0, "platform/etcd"),
+        (LONGEST_NAME, "acme-etcd-123456789012", 0, "etcd", True),
+        (LONGEST_NAME, "acme-etcd-123456789012", 1, "etcd", False),
+        ("n" * 28, f"{'n' * 28}-etcd-123456789012", 3, "etcd", False),
+        ("n" * 24, f"{'n' * 24}-etcd-123456789012", 3, "etcd", True),
+        ("n" * 24, LONGEST_BUCKET, 0, "platform/etcd", True),
     ],
-    ids=["longest name by tag", "longest name by group", "a group in each zone", "and a dashboard", "longest bucket"],
+    ids=["longest name by tag", "longest name by group", "a group in each zone", "the module's", "longest bucket"],
 )
-def test_with_every_feature_an_operators_policy_fits_a_managed_policy(printed, name, bucket, groups, prefix):
+def test_with_every_feature_an_operators_policy_fits_a_managed_policy(
+    printed, name, bucket, groups, prefix, opens_dashboard
+):
     code, out, err = printed("--for=operator", *with_every_feature(name, bucket, groups, prefix))
-    assert (code, err) == (0, "")
+    assert code == 0
+    assert ("dashboard" in out.lower()) is opens_dashboard
+    assert err == "" if opens_dashboard else "lacks the rights to open the module's dashboard" in err
     assert len("".join(out.split())) <= MANAGED_POLICY_CHARACTERS
 
 

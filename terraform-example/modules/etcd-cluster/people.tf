@@ -29,10 +29,17 @@ locals {
     for holder, policy in local.whole_policy_for : holder => length(policy) <= 6144 ? policy : replace(policy, local.sid, "")
   }
 
-  policy_for = {
+  short_policy_for = {
     for holder, policy in local.policy_without_sids : holder => length(policy) <= 6144 ? policy : replace(
       replace(policy, "/\\[(\"[^\"]*\")\\]/", "$1"),
       "/\"(autoscaling:(?:Cancel|Complete|Record|Resume|Suspend|Terminate)|cloudwatch:DescribeAlarms|ec2:Describe(?:ApplicationStatus|Volumes))\\w*\"(?:,\"(?:cloudwatch:DescribeAlarms|ec2:Describe(?:ApplicationStatus|Volumes))\\w+\")*/", "\"$1*\""
+    )
+  }
+
+  # If even that is too long, the rights to open the dashboard go, because no command needs them.
+  policy_for = {
+    for holder, policy in local.short_policy_for : holder => length(policy) <= 6144 ? policy : replace(
+      policy, "/\"(cloudwatch:(Get|List)\\w+|arn:[\\w-]+:cloudwatch::[^\"]*)\",/", ""
     )
   }
 }
