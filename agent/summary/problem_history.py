@@ -66,6 +66,9 @@ OFTEN_BRIEF = frozenset(
 BRIEF = timedelta(seconds=10)
 """The kinds in `OFTEN_BRIEF` must last so long. An election, a join, a restore or a start shows them for a moment."""
 
+MUST_LAST = dict.fromkeys(OFTEN_BRIEF, BRIEF) | {Kind.NEW_GENERATION: timedelta(minutes=12)}
+"""A recovery has its own lines, and is no trouble by itself. It gets further ones once it has raised the alarm."""
+
 FOUND_AGAIN_WITHIN = timedelta(seconds=90)
 """How long an agent may need after its start to find a problem again. Most reads must first fail for a minute."""
 
@@ -126,7 +129,7 @@ class ProblemHistory:
         found = [
             _beginning(kind, untold[kind], since, lines.get(kind, ()))
             for kind, since in untold_since.items()
-            if kind not in open_kinds and (kind not in OFTEN_BRIEF or now - since >= BRIEF)
+            if kind not in open_kinds and now - since >= MUST_LAST.get(kind, timedelta(0))
         ]
         found += _own_alert(summary, history, started_at)
 

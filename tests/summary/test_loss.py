@@ -113,12 +113,13 @@ def test_an_idle_cluster_with_an_archive_loses_nothing(scene: Scene, state: Stat
 
 
 @pytest.mark.parametrize("state", [State.OFF, State.DENIED, State.UNSUPPORTED])
-def test_without_the_archive_the_snapshot_counts_and_nothing_is_wrong(scene: Scene, state: State) -> None:
+def test_without_the_archive_the_snapshot_counts_and_nothing_is_degraded(scene: Scene, state: State) -> None:
     for later in (0, 100):
         scene.passes(later)
         all_report(scene, state, None if state is State.DENIED else BEHIND, 1)
         assert found(scene) == (SNAPSHOT_AGE + later, state)
-    assert scene.summary().verdict == "Healthy: 3 of 3 voters answer."
+    denied = "Healthy, but the log archive is off, because S3 denies it."
+    assert scene.summary().verdict == (denied if state is State.DENIED else "Healthy: 3 of 3 voters answer.")
     assert line(scene, "log archive").startswith("off")
 
 

@@ -67,11 +67,11 @@ def test_every_kind_has_a_fixed_sentence_that_no_agent_changes_or_mistakes(kind:
 
 
 def turns_of(scene: Scene, problem: Problem) -> list[Turn | None]:
-    """Return what the history gets for a problem that an agent shows for some minutes."""
+    """Return what the history gets for a problem that an agent shows for the 12 minutes that raise the alarm."""
     state, history = ProblemHistory(), []
     healthy = scene.summary()
     for step, problems in enumerate([(problem,)] * 3 + [()] * 3):
-        state = state.after(replace(healthy, at=START + timedelta(minutes=step), problems=problems), [], history)
+        state = state.after(replace(healthy, at=START + timedelta(minutes=6 * step), problems=problems), [], history)
         history += state.found
     return [change.turn for change in history]
 

@@ -107,7 +107,8 @@ def test_an_outage_of_the_new_generation_is_recorded_without_that_of_the_stop(sc
     scene.answers = serving
     scene.passes(SETTLES_WITHIN.total_seconds())
     has_formed(scene)
-    assert sorted(troubles(scene)) == ["i-b sees a quorum again", NO_QUORUM, "i-c fell silent"]
+    of_the_alarm = ["problem began: the cluster was restored within the last hour"] if seconds > 6 else []
+    assert sorted(troubles(scene)) == ["i-b sees a quorum again", NO_QUORUM, "i-c fell silent", *of_the_alarm]
 
 
 def serves_with_a_lagging_member(scene: Scene) -> None:
