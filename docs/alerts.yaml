@@ -327,7 +327,7 @@ groups:
           or 60 * group by (job) (etcd_asg_agent_unsaved_seconds)
 
       # Each snapshot resets the loss, so this counts minutes instead of using `for`.
-      # An archive that is off, denied or unsupported raises no alert, and a generation without a snapshot raises EtcdNoSnapshot.
+      # An archive that is off or unsupported raises no alert, a denied one EtcdProblem, and a generation without a snapshot EtcdNoSnapshot.
       - alert: EtcdLogArchiveBehind
         expr: >-
           count_over_time((
