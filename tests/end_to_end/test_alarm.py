@@ -56,10 +56,11 @@ def maxima(lab: Lab, metric: Metric = Metric.NEEDS_OPERATOR) -> dict[datetime, f
         Dimensions=[{"Name": DIMENSION, "Value": CLUSTER}],
         StartTime=this_minute() - timedelta(hours=1),
         EndTime=this_minute() + timedelta(minutes=2),
-        Period=60,
+        Period=1,  # moto begins its periods at the first data point, and an alarm's begin with the minute
         Statistics=["Maximum"],
     )
-    return {point["Timestamp"]: point["Maximum"] for point in found["Datapoints"]}
+    ascending = sorted(found["Datapoints"], key=lambda point: point["Maximum"])
+    return {point["Timestamp"].replace(second=0, microsecond=0): point["Maximum"] for point in ascending}
 
 
 def this_minute() -> datetime:
@@ -71,6 +72,10 @@ def minutes(lab: Lab, start: datetime) -> Minutes:
     ended = (this_minute() - start) // timedelta(minutes=1)
     arrived = maxima(lab)
     return [arrived.get(start + timedelta(minutes=number)) for number in range(ended)]
+
+
+def wait_heard(lab: Lab) -> None:
+    wait_until(lambda: this_minute() in maxima(lab), ARRIVES_WITHIN_S, "this minute's data point", 1)
 
 
 def wait_heading_for(lab: Lab, alarms: set[str]) -> None:
@@ -101,17 +106,17 @@ def wait_without_problems(lab: Lab) -> None:
 @pytest.mark.timeout(1800)
 def test_a_lost_route_to_aws_raises_the_urgent_alarm(make_production) -> None:
     lab = make_production().lab
-    wait_sent(lab)
+    wait_heard(lab)
     start = this_minute()
     with without_a_route(lab):
         wait_until(lambda: standing_after(minutes(lab, start)), 16 * 60, "an alarm", 5)
         assert raised_during(minutes(lab, start)) == {"urgent"}
-    wait_sent(lab)
+    wait_heard(lab)
 
 
 def test_stopped_agents_raise_the_urgent_alarm(make_production) -> None:
     lab = make_production().lab
-    wait_sent(lab)
+    wait_heard(lab)
     for instance in lab.instances():
         stop_agent(lab, instance)
     wait_heading_for(lab, {"urgent"})
@@ -168,7 +173,7 @@ def test_a_forming_a_refresh_and_a_replacement_raise_neither(make_production) ->
     """The replacement takes over two minutes. A problem of a few seconds may meet an agent's turn, but not two."""
     production = make_production(merged(QUICKER, {"timing": {"join_timeout": "2m", "volume_wait": "10m"}}))
     lab = production.lab
-    wait_sent(lab)
+    wait_heard(lab)
 
     def breaching() -> int:
         return sum(value > 0 for value in maxima(lab).values())
@@ -181,7 +186,7 @@ def test_a_forming_a_refresh_and_a_replacement_raise_neither(make_production) ->
     assert breaching() <= before + 1, "the refresh"
 
     # The lab's refresh is so fast that it may end each instance before its first turn. So only now no minute may lack.
-    wait_sent(lab)
+    wait_heard(lab)
     lost, whole_since = roles(lab).one, this_minute()
     lab.change(pace={"replacement_s": 2 * A_MINUTE_S})
     before = breaching()
