@@ -14,14 +14,23 @@ from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.observation import OPERATOR, Observation
 from agent.summary.display.deciding_agent import deciding
-from agent.summary.values import AgentState
+from agent.summary.values import AgentState, Health
 from agent.summary.without_agents import AwsState, summary_from_aws
 from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.hung_instances import listing
 from tests.kit.examples.prerequisites import LAUNCHING
-from tests.kit.examples.revivals import after, claimed, in_hooks, revival, two_hung, two_stopped, without_the_bucket
+from tests.kit.examples.revivals import (
+    after,
+    claimed,
+    in_hooks,
+    revival,
+    two_hung,
+    two_stopped,
+    with_group,
+    without_the_bucket,
+)
 from tests.summary.scene import DONE, Scene
 
 DENIAL = Unknown(UnknownReason.DENIED, "ec2:StartInstances was denied")
@@ -90,7 +99,11 @@ def test_no_start_is_announced_in_a_group_without_a_terminating_hook() -> None:
 
 
 def with_heartbeats(example, outcome=Outcome.DONE):
-    example = without_the_bucket(example)
+    """EC2 lacks the capacity to boot the instances."""
+    return with_hooks_kept(tried(example, answer=BootAnswer.REFUSED, age_seconds=5), outcome)
+
+
+def with_hooks_kept(example, outcome=Outcome.DONE):
     for name in (B, C):
         example = after(example, HeartbeatHookOf(name, example.observed.fleet.find(name).group), outcome)
     return example
@@ -111,6 +124,54 @@ def test_kept_hooks_are_stated_with_their_limit_and_the_command_that_ends_the_wa
     assert end.by_hand[:6] == ("aws", "ec2", "terminate-instances", "--instance-ids", B, C)
     assert end.may_lose_writes
     assert "AWS deletes" not in found.todo
+
+
+@pytest.mark.parametrize(
+    ("example", "cause"),
+    [
+        (two_stopped().seeing(hold=Hold("alice", "a look", NOW)), "a hold"),
+        (with_group(two_stopped(), replaces=False), "a suspended process of the group"),
+        (without_the_bucket(two_stopped()), "a failure"),
+    ],
+)
+def test_what_delays_the_boot_is_named(example, cause) -> None:
+    found = summary(with_hooks_kept(example))
+    assert any(f"{cause} delays the boot, so the agents keep" in problem.detail for problem in found.problems)
+    assert "AWS deletes" not in found.todo
+
+
+def test_the_kept_instances_are_not_given_up_while_the_recovery_would_wait_for_another() -> None:
+    example = with_heartbeats(two_stopped()).seeing(reports=ex.fresh(ex.empty_report(D)))
+    found = summary(example)
+    assert "a recovery would also wait for i-a" in found.problems[0].detail
+    assert all(A in step.instances for step in found.advice if step.do is Do.TERMINATE)
+
+
+def every_step(found):
+    return [*found.advice, *(step for problem in found.problems for step in problem.advice)]
+
+
+@pytest.mark.parametrize(("answer", "loses"), [(BootAnswer.DENIED, True), (BootAnswer.WITHDRAWN, False)])
+def test_the_end_of_a_hold_says_which_disks_it_deletes(answer, loses) -> None:
+    held = tried(two_stopped(), answer=answer).seeing(hold=Hold("alice", "a look", NOW))
+    releases = [step for step in every_step(summary(with_hooks_kept(held))) if step.command[1:] == ("hold", "off")]
+    assert releases
+    assert {step.may_lose_writes for step in releases} == {loses}
+    assert {"the group then terminates i-b and i-c" in step.what for step in releases} == {loses}
+
+
+def test_the_tag_of_the_survivor_comes_before_any_termination() -> None:
+    found = summary(with_hooks_kept(listing(two_stopped(), A, hold=Hold("a tag", "a look"))))
+    assert Do.TERMINATE not in [step.do for step in every_step(found)]
+    assert "remove the tag etcd-asg-agent:hold from i-a" in found.todo
+
+
+def test_the_kept_instances_are_not_given_up_while_a_quorum_may_serve() -> None:
+    scene = scene_of(with_heartbeats(two_stopped()))
+    scene.answers |= dict.fromkeys((B, C), Unknown(UnknownReason.OURS, "no certificate"))
+    found = scene.summary(D, watched=False)
+    assert found.health is Health.UNKNOWN
+    assert Do.TERMINATE not in [step.do for step in every_step(found)]
 
 
 def test_heartbeats_that_fail_leave_the_deadline_to_the_operator() -> None:

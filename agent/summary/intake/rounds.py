@@ -12,11 +12,13 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.decide.lifecycle.requested_restart import what_it_would_apply, why_it_would_stay_down, why_not_now
+from agent.decide.lifecycle.revival.hindrances import Delay
 from agent.decide.lifecycle.signs_of_life import backups_have_ceased
 from agent.decide.recovery.exclusions import excluded_ids
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.decide.recovery.operator_steps import way_out
+from agent.decide.recovery.outlook import obstacle_after_terminations
 from agent.decide.recovery.source import best_survivor
 from agent.decide.recovery.volume_whereabouts import awaited_volumes
 from agent.decide.shared.voters import voters_wanted
@@ -28,7 +30,7 @@ from agent.model.aws.fleet import FleetDescription, Instance
 from agent.model.aws.partial_listing import described
 from agent.model.bucket.catalogue import is_continued, newest_snapshot, replay_base, unrecorded
 from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord, ReportedData, fresh_reports
-from agent.model.bucket.handover import UNMANAGED, Handover, applying_to
+from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, is_or_was_unmanaged
 from agent.model.bucket.kept_volumes import Ledger
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.bucket.member_instance import instance_of
@@ -189,7 +191,9 @@ def _with_handover(known: KnownMember, memory: Memory) -> KnownMember:
     """Return the member as unmanaged if the handover names it, and otherwise unchanged."""
     handover = applying_to(memory.bucket.head, memory.bucket.handover)
     if handover is None or (named := handover.find(known.listed)) is None:
-        return known
+        # An old list may have an unmanaged member that has been removed, or whose generation has been replaced.
+        was_unmanaged = is_or_was_unmanaged(known.listed, memory.bucket.head, memory.bucket.handover)
+        return replace(known, is_unmanaged=known.is_unmanaged or was_unmanaged)
 
     # Prefer the handover's URL, because several unmanaged members may advertise the URL of one load balancer.
     client_url = named.client_url or known.client_url
@@ -213,7 +217,11 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
     report = memory.attempts.filed_report
     has_quorum = isinstance(observed.membership, Membership)
     # With a quorum, the last report is of an outage that has ended, and says nothing about the present data.
-    is_damaged = not has_quorum and report is not None and report.data is ReportedData.DAMAGED
+    cannot_start = not has_quorum and report is not None and (report.data is ReportedData.DAMAGED or report.parked)
+
+    situation = None if has_quorum else build_situation(observed, memory, policy)
+    kept = {} if situation is None else kept_hooks(situation)
+
     line = minor_of(known_or(observed.etcd_version, ""))
     unfit = () if line is None else unfit_flags(dict(policy.etcd_extra), line)
 
@@ -247,8 +255,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         outages=failing_services_in(observed, memory),
         retried=retried_in(observed, memory),
         tls=_tls(observed, memory),
-        replays_on_start=True,
-        cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
+        cannot_run=cannot_start or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
         etcd_is_up=observed.now - (memory.etcd.running_since or observed.now) > policy.leaderless_grace,
         damage=memory.etcd.damage,
         etcd_answers=isinstance(observed.local, MemberStatus) and has_stayed_up(observed, memory),
@@ -258,7 +265,9 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         differing=_differing(observed, memory),
         differing_copies=observed.disk.differing_copies if isinstance(observed.disk, Disk) else (),
         defragmentation=_waiting_defragmentation(observed, memory, policy),
-        keeps_hooks_of=kept_hooks(observed, memory, policy),
+        keeps_hooks_of=tuple(kept),
+        keeps_hooks_for=next(iter(kept.values()), Delay.FAILING_CALLS).value,
+        recovery_obstacle="" if situation is None else obstacle_after_terminations(situation),
     )
 
 

@@ -9,7 +9,7 @@ By itself, no finding degrades the cluster (`of_hazards`, `of_healing`). But if 
 a finding bars successors, waiting is in vain. The finding's fix is then advised first (`with_repairs_first`).
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from agent.model.aws.finding import AccountFinding
@@ -21,13 +21,13 @@ from agent.model.decision.reasons import Reason
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
-from agent.summary.problems.agentless_instances import strays
 from agent.summary.values import Problem, Summary
+from agent.summary.views import Machine
 
 
-def of_hazards(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+def of_hazards(evidence: Evidence, strays: Iterable[Machine]) -> Iterator[Problem]:
     """Yield a warning for each severe hazard, with its fix, unless another problem states the same fault."""
-    has_strays_in_a_group = any(machine.lifecycle and not machine.group for machine in strays(summary, evidence))
+    has_strays_in_a_group = any(machine.lifecycle and not machine.group for machine in strays)
     is_stated = {
         Hazard.AGENTLESS: has_strays_in_a_group,
         Hazard.CAPACITY_UNIT: any(view.activity.entry == Reason.UNCOUNTED_CAPACITY for view in evidence.views),
