@@ -5,6 +5,7 @@ Each test breaks one thing and restores it. Checks that depend on this machine's
 
 import json
 import os
+import re
 import shlex
 import socket
 from argparse import SUPPRESS, ArgumentParser
@@ -487,7 +488,8 @@ def test_status_begins_with_a_severe_hazard_until_its_fix(lab: Lab, instance: In
         wait_until(lambda: says("uses ELB health checks"), 120, "the verdict to name the setting", 5)
         found = hazards(instance)
         assert list(found) == ["load-balancer-health-check"]
-        assert found["load-balancer-health-check"] in on_machine(lab, instance, "status").stdout
+        advised = re.sub(r" --region \S+", "", on_machine(lab, instance, "status").stdout)
+        assert found["load-balancer-health-check"] in advised
     finally:
         group(HealthCheckType="EC2")(lab)
     wait_until(lambda: not says("ELB"), 40, "the verdict to show the fix", 5)
