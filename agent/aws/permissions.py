@@ -109,6 +109,7 @@ class Resource(StrEnum):
 
     EVERYTHING = "everything"  # IAM has no narrower resource for these calls
     METRICS = "metrics"  # IAM has no resource for them, but a condition on their namespace
+    DASHBOARD = "dashboard"  # the one that the Terraform module makes for the cluster
     GROUPS = "groups"  # the cluster's Auto Scaling groups
     BUCKET = "bucket"
     OBJECTS = "objects"
@@ -255,7 +256,7 @@ TABLE = (
     ),
     Permission(
         "RaiseAlarm",
-        "send the metric of the CloudWatch alarm, if a group's tag asks for it",
+        "send the metrics of the CloudWatch alarms and dashboard, if a group's tag asks for them",
         Resource.METRICS,
         ("cloudwatch:PutMetricData",),
         informational=True,
@@ -696,6 +697,20 @@ TABLE = (
         ("s3:GetObjectVersion", "s3:RestoreObject"),
         holders=OPERATOR,
     ),
+    Permission(
+        "OpenDashboard",
+        "open the cluster's dashboard",
+        Resource.DASHBOARD,
+        ("cloudwatch:GetDashboard",),
+        holders=OPERATOR,
+    ),
+    Permission(
+        "SeeGraphs",
+        "let the console find that dashboard, and fill it",
+        Resource.EVERYTHING,
+        ("cloudwatch:DescribeAlarms", "cloudwatch:GetMetricData", "cloudwatch:ListDashboards"),
+        holders=OPERATOR,
+    ),
     # The next five statements together allow a session of Session Manager, with a shell or a tunnel.
     Permission("StartSessions", "log in to an instance", Resource.INSTANCES, ("ssm:StartSession",), holders=OPERATOR),
     Permission("UseShell", "get a shell in that session", Resource.SHELL, ("ssm:StartSession",), holders=OPERATOR),
@@ -871,8 +886,11 @@ def _is_joinable(need: Permission) -> bool:
     another statement's prefix, so statements with `under` stay apart.
     tests/cli/test_iam_policy_people.py checks this against AWS's reference.
     """
-    kinds = (Resource.GROUPS, Resource.INSTANCES, Resource.LAUNCH_VOLUMES, Resource.EBS_SNAPSHOTS, Resource.BUCKET)
-    return need.on in (*kinds, Resource.SHELL, Resource.TUNNEL) or (need.on is Resource.OBJECTS and not need.under)
+    kinds = (
+        Resource.GROUPS, Resource.INSTANCES, Resource.LAUNCH_VOLUMES, Resource.EBS_SNAPSHOTS, Resource.BUCKET,
+        Resource.SHELL, Resource.TUNNEL, Resource.DASHBOARD,
+    )  # fmt: skip
+    return need.on in kinds or (need.on is Resource.OBJECTS and not need.under)
 
 
 def _merged(statements: Iterable[dict[str, Any]], *parts: str) -> list[dict[str, Any]]:
@@ -928,6 +946,8 @@ def _resources(need: Permission, scope: Scope) -> list[str]:
         case Resource.CLIENT_PARAMETERS:
             path = f"arn:{scope.partition}:ssm:{scope.region}:*:parameter{clients_path(scope.parameters)}"
             return [path, f"{path}/*"]
+        case Resource.DASHBOARD:  # its ARN has no region, but its name has
+            return [f"arn:{scope.partition}:cloudwatch::*:dashboard/{scope.owner.cluster}-{scope.region}-etcd"]
         case Resource.ZONE:
             return [f"arn:{scope.partition}:route53:::hostedzone/{scope.zone_id}"]
         case Resource.TARGET_GROUPS:

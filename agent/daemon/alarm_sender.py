@@ -1,29 +1,29 @@
-"""Sends the metric of the CloudWatch alarm once a minute while the cluster needs an operator, on its own thread.
+"""Sends the metrics of the CloudWatch alarms and dashboard in every minute, on its own thread.
 
-One sender is enough. An agent that has sent the metric says so in its view, and the other agents then send none.
-`agent.summary.alarm` decides which problems count, and what this agent sends. That includes a 0 at the agent's start,
-which tests the permission and the route. A failure goes into the agent's view, so that `status` names it.
+`agent.summary.alarm` and `agent.summary.graphs` decide the values. A failure goes into the agent's view, so that
+`status` names it.
 """
 
 import logging
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from agent.daemon.summary.summariser import Summariser
+from agent.model.aws.alarm import Metric
 from agent.model.containment import OnException, Where, attempt
+from agent.model.etcd.cluster import MemberMetrics, MemberStatus
 from agent.model.faults import try_read
-from agent.summary.alarm import DataPoint, alarming, due_data_point
+from agent.summary.alarm import alarming, is_asked_for, is_current, urgency
+from agent.summary.graphs import graphed, mean_sync_time
 from agent.summary.problems.alarm_metric import fault_of
 from agent.summary.values import Summary
-from agent.summary.views import Facts, SentMetric
 from agent.telemetry.log import facts
 
 log = logging.getLogger(__name__)
 
-START_POLL = timedelta(seconds=1)
-WITHOUT_THE_METRIC = "the alarm needs-operator stays silent unless another agent sends it; this agent keeps trying"
+WITHOUT_THE_METRIC = "the alarm urgent fires unless another agent sends it; this agent keeps trying"
 
 
 def pause_after(now: datetime) -> timedelta:
@@ -39,66 +39,30 @@ class AlarmSender:
     """The state of the alarm's thread."""
 
     summariser: Summariser
-    send: Callable[[bool], None]  # whether an operator is needed; raises `CallError` unless CloudWatch confirms it
+    send: Callable[[Mapping[Metric, float]], None]  # raises `CallError` unless CloudWatch confirms it
     wall: Callable[[], datetime]
-    _sent_for: frozenset[str] = frozenset()  # the labels of the problems, if the last minute's data point was sent
-    _is_test_due: bool = True  # this agent has made no call yet, or its last one has failed
+    _sent_for: frozenset[str | None] = frozenset()  # the labels of the problems behind the last data point
+    _leaders_totals: MemberMetrics | None = None  # at the last turn
 
     def run(self, stop: threading.Event, on_exception: OnException) -> None:
-        while not self._knows_the_tag():
-            if stop.wait(START_POLL.total_seconds()):
-                return
-        attempt(Where.TELEMETRY, self.at_start, on_exception)
-
         while not stop.wait(pause_after(self.wall()).total_seconds()):
             attempt(Where.TELEMETRY, self.once, on_exception)
 
-    def at_start(self) -> None:
-        """Send the 0 if that is due. A 1 waits for the first turn, because a starting agent sees passing problems."""
-        summary = self.summariser.summary
-        if summary is not None and self._due(summary) is DataPoint.TEST:
-            self._try_to_send(DataPoint.TEST)
-
     def once(self) -> None:
-        """Send the data point that is due, if any. A failed call is not repeated before the next minute."""
-        # `_sent_for` stays empty if this minute sends no 1. The next one is then logged as a new beginning.
-        sent_before, self._sent_for = self._sent_for, frozenset()
+        """Send this minute's data points. A failed call is not repeated before the next minute."""
+        earlier_totals, self._leaders_totals = self._leaders_totals, self._totals_if_leading()
 
-        summary = self.summariser.summary
-        if summary is None:
-            return  # the agent has only just started, and knows no problems yet
-        point = self._due(summary)
-        if point is None:
-            return
-        is_sent = self._try_to_send(point)
-        if not is_sent or point is DataPoint.TEST:
+        summary, view = self.summariser.summary, self.summariser.view()
+        if summary is None or view is None or not is_current(summary, self.wall()):
+            return  # a 0 would claim a health that this agent does not know
+
+        # A large fleet has hundreds of instances that are not listed, and each call is billed.
+        if not is_asked_for(view.facts) or not self.summariser.is_listed():
             return
 
-        # Note in this agent's view who has sent the metric and when, so that the other agents send none.
-        self.summariser.learn(Facts(alarm_metric=SentMetric(self.wall(), summary.instance)), self.wall())
-
-        # Log only when the sending begins, or the problems change.
-        problems = alarming(summary)
-        self._sent_for = frozenset(str(problem.label) for problem in problems)
-        if self._sent_for != sent_before:
-            log.info("the alarm's metric is sent", extra=facts(because="; ".join(problem.what for problem in problems)))
-
-    def _knows_the_tag(self) -> bool:
-        """Return whether the agent has a summary, and knows whether a group asks for the alarm."""
-        view = None if self.summariser.summary is None else self.summariser.view()
-        return view is not None and view.facts.alarm_tag is not None
-
-    def _due(self, summary: Summary) -> DataPoint | None:
-        # In a large fleet, most instances are not listed: they have no row in the summary, and no agent reads their
-        # views. They could not tell each other that the metric is sent, so hundreds of them would send it.
-        view = self.summariser.view()
-        if view is None or not self.summariser.is_listed():
-            return None
-        return due_data_point(summary, view.facts, self.wall(), is_test_due=self._is_test_due)
-
-    def _try_to_send(self, point: DataPoint) -> bool:
-        """Send the data point, note the outcome for `status`, and return whether CloudWatch has confirmed it."""
-        failure = try_read(lambda: self.send(point is DataPoint.NEEDS_OPERATOR))
+        sync_time = mean_sync_time(earlier_totals, self._leaders_totals)
+        values = {Metric.NEEDS_OPERATOR: urgency(summary).value, **graphed(summary, sync_time)}
+        failure = try_read(lambda: self.send(values))
 
         # A series of failed calls is logged only once.
         if failure is not None and self.summariser.alarm_fault is None:
@@ -106,5 +70,20 @@ class AlarmSender:
             log.warning("the alarm's metric cannot be sent", extra=why)
 
         self.summariser.alarm_fault = None if failure is None else fault_of(failure)
-        self._is_test_due = failure is not None
-        return failure is None
+        if failure is None:
+            self._log_changed_problems(summary)
+
+    def _totals_if_leading(self) -> MemberMetrics | None:
+        """Return the local member's totals of syncs, as the rounds have last read them. Only a leader's are read."""
+        last = self.summariser.last_round()
+        if last is None or not isinstance(last.observation.local, MemberStatus):
+            return None
+        syncs = last.memory.health.syncs.get(last.observation.local.member_id)
+        return None if syncs is None else syncs.last
+
+    def _log_changed_problems(self, summary: Summary) -> None:
+        problems = alarming(summary)
+        labels = frozenset(problem.label for problem in problems)
+        if labels and labels != self._sent_for:
+            log.info("the alarm's metric is sent", extra=facts(because="; ".join(problem.what for problem in problems)))
+        self._sent_for = labels

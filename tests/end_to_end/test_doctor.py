@@ -5,6 +5,7 @@ Each test breaks one thing and restores it. Checks that depend on this machine's
 
 import json
 import os
+import re
 import shlex
 import socket
 from argparse import SUPPRESS, ArgumentParser
@@ -478,19 +479,20 @@ def test_a_status_check_by_a_shared_tag_is_named_until_replacements_are_safe(lab
 
 
 @pytest.mark.timeout(400)
-def test_the_agents_status_shows_a_hazard(lab: Lab, instance: Instance) -> None:
-    """The agent checks a minute after its start, and then once an hour."""
+def test_status_begins_with_a_severe_hazard_until_its_fix(lab: Lab, instance: Instance) -> None:
+    def says(text: str) -> bool:
+        return text in on_machine(lab, instance, "status").stdout.partition("\n")[0]
+
     group(HealthCheckType="ELB")(lab)
-    lab.kill_agent(instance.id)
     try:
-        wait_until(lambda: "load-balancer-health-check" in hazards(instance), 240, "the first check")
+        wait_until(lambda: says("uses ELB health checks"), 120, "the verdict to name the setting", 5)
+        found = hazards(instance)
+        assert list(found) == ["load-balancer-health-check"]
+        advised = re.sub(r" --region \S+", "", on_machine(lab, instance, "status").stdout)
+        assert found["load-balancer-health-check"] in advised
     finally:
         group(HealthCheckType="EC2")(lab)
-    found = hazards(instance)
-    assert list(found) == ["load-balancer-health-check"]
-    said = on_machine(lab, instance, "status")
-    said.check_returncode()
-    assert found["load-balancer-health-check"] in said.stdout
+    wait_until(lambda: not says("ELB"), 40, "the verdict to show the fix", 5)
 
 
 def hazards(instance: Instance) -> dict[str, str]:

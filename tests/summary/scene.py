@@ -12,10 +12,11 @@ from typing import Any, cast
 import msgspec
 
 from agent.aws.permissions import Feature, Scope, statements_for
-from agent.daemon.healing_check import HealingCheck
+from agent.daemon.account_check import AccountCheck
 from agent.daemon.summary.clients import SummaryClients
 from agent.daemon.summary.summariser import Summariser
-from agent.model.aws.fleet import InstanceState
+from agent.model.aws.fleet import Group, InstanceState
+from agent.model.aws.hazards import AwsSettings
 from agent.model.aws.prerequisites import GroupLaunch, Prerequisites
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import Decision, NoAction, Outcome, Result
@@ -94,6 +95,13 @@ class Scene:
     def passes(self, seconds: float) -> None:
         self.aws.sim.skip(seconds)
 
+    def reads_alarm_tag(self, name: InstanceId, *, is_on: bool) -> None:
+        """Let this agent play a round in which it reads the group."""
+        self.passes(1)
+        self.listing = replace(self.listing, groups=(Group("group", 3, has_alarm=is_on),))
+        example = ex.a_healthy_three(name).seeing(fleet=self.listing)
+        self.plays(replace(example, memory=replace(example.memory, ec2=type(example.memory.ec2)())))
+
     def loses(self, name: InstanceId, state: InstanceState = InstanceState.STOPPED) -> None:
         self.answers[name], self.states[name] = ex.SILENT, AgentState.UNKNOWN
         changed = (replace(each, state=state) if each.id == name else each for each in self.listing.instances)
@@ -109,9 +117,19 @@ class Scene:
         return self.witnesses_of(Prerequisites((group,), named_hooks=named_hooks))
 
     def witnesses_of(self, seen: Prerequisites):
-        check = HealingCheck(tuple, lambda _: seen, lambda _: None, lambda: self.now)
+        check = AccountCheck(tuple, lambda _: seen, lambda _: None, lambda: self.now)
         check.read_if_due()
-        return replace(self.witnesses, healing=check)
+        return replace(self.witnesses, account=check)
+
+    def summary_with(self, settings: AwsSettings) -> Summary:
+        """Return B's summary after a check of the account that has read these settings."""
+        check = AccountCheck(
+            tuple, lambda _: Prerequisites(), lambda _: None, lambda: self.now, look=lambda _: settings
+        )
+        check.read_if_due()
+        found = self.agents[B].refresh(replace(self.witnesses, account=check), watched=False)
+        assert found is not None
+        return found
 
     def summary(self, at: InstanceId = B, *, watched: bool = True) -> Summary:
         found = self.agents[at].refresh(self.witnesses, watched=watched)

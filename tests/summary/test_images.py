@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.daemon.healing_check import HealingCheck
+from agent.daemon.account_check import AccountCheck
 from agent.daemon.image_check import ImageCheck
 from agent.model.aws.image import OLD_AFTER, Image
 from agent.model.aws.location import Location
@@ -17,7 +17,6 @@ from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.summary import wording
 from agent.summary.alarm import alarming
-from agent.summary.views import AlarmTag, Facts
 from agent.telemetry.gauges import SUMMARY_GAUGES
 from tests.kit.checkout import ROOT
 from tests.kit.examples import cluster as ex
@@ -65,7 +64,7 @@ def gauge(summary):
 
 
 def asks_for_the_alarm(scene, name):
-    scene.agents[name].learn(Facts(alarm_tag=AlarmTag(scene.now + timedelta(seconds=1), is_on=True)), scene.now)
+    scene.reads_alarm_tag(name, is_on=True)
 
 
 def test_an_old_image_is_a_note_and_changes_no_verdict(scene):
@@ -114,11 +113,11 @@ def test_a_users_own_image_is_not_built_by_our_command(scene):
 def test_if_the_template_names_another_image_only_the_refresh_is_missing(scene, images, is_built):
     own = GroupLaunch(ex.instance(A).group, templates=tuple(Template("t", image=image) for image in images))
     seen = Prerequisites((own, GroupLaunch("other", templates=(Template("t", image="ami-old"),))))
-    healing = HealingCheck(tuple, lambda _: seen, lambda _: None, lambda: scene.now)
+    healing = AccountCheck(tuple, lambda _: seen, lambda _: None, lambda: scene.now)
     healing.read_if_due()
     Agent(scene, A, OLD)
 
-    shown = note(scene.agents[B].refresh(replace(scene.witnesses, healing=healing), watched=True))
+    shown = note(scene.agents[B].refresh(replace(scene.witnesses, account=healing), watched=True))
     assert ("the group launches ami-new" in shown) is is_built
     assert ("deploy/image" in shown) is not is_built
 
@@ -182,3 +181,15 @@ def test_nothing_is_sent_without_the_tag_or_a_date(scene):
     asks_for_the_alarm(scene, B)
     assert Agent(scene, A, OLD).sends == 0
     assert Agent(scene, B, None).sends == 0
+
+
+def test_history_has_the_start_and_the_end_of_an_old_image(scene):
+    for image in (YOUNG, OLD, OLD, YOUNG, YOUNG):
+        scene.agents[A].image = None
+        Agent(scene, A, image)
+        scene.passes(100)
+        told = [text for text in scene.history(A) if "image" in text]
+    assert told == [
+        f"problem began: an instance runs an image that is over 90 days old ({A})",
+        "problem ended: an instance runs an image that is over 90 days old",
+    ]

@@ -117,6 +117,7 @@ def test_no_value_or_required_field_differs(released):
     # The last release sends these two, but needs neither from this one.
     del earlier["AgentView"]["properties"]["replays_on_start"]
     del earlier["Restorable"]["properties"]["archive_alone_until"]
+    del earlier["Facts"]["properties"]["alarm_metric"], earlier["SentMetric"]  # without it, each of its agents sends
     for name, schema in earlier.items():
         assert current[name].get("enum") == schema.get("enum"), name
         assert current[name].get("required") == schema.get("required"), name

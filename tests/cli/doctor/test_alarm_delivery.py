@@ -5,9 +5,9 @@ import json
 import pytest
 
 from agent.aws.sns import read_topic
-from agent.cli.doctor.alarm_delivery import Alarms, check, examine
+from agent.cli.doctor.alarm_delivery import Alarms, Expected, check, examine
 from agent.cli.shared.finding import Level
-from agent.model.aws.alarm import DIMENSION, NAMESPACE, Metric, MetricAlarm, Topic
+from agent.model.aws.alarm import DIMENSION, NAMESPACE, MetricAlarm, Topic
 from agent.model.aws.fleet import Group
 from agent.model.known import Unknown, UnknownReason
 from tests.kit.aws.moto_server import Calls, asg_answer, asg_error, client, unavailable
@@ -17,11 +17,15 @@ OTHER_TOPIC = f"{TOPIC}-2"
 FUNCTION = "arn:aws:lambda:eu-west-1:123456789012:function:pager"
 ALARM = MetricAlarm("prod-etcd-needs-operator", (TOPIC,))
 SILENT = Unknown(UnknownReason.TIMEOUT, "no answer")
+SAFE_CONFIRMATION = (
+    f"aws sns confirm-subscription --region eu-west-1 --topic-arn {TOPIC} "
+    "--authenticate-on-unsubscribe true --token TOKEN"
+)
 HEARD = Topic(confirmed=1, pending=1)
 
 
 def finding(alarms, topic=HEARD, other_topic=None):
-    return check(Alarms(Metric.NEEDS_OPERATOR, alarms, {TOPIC: topic, OTHER_TOPIC: other_topic}))
+    return check(Alarms(Expected.NEEDS_OPERATOR, alarms, {TOPIC: topic, OTHER_TOPIC: other_topic}))
 
 
 @pytest.mark.parametrize(
@@ -30,9 +34,9 @@ def finding(alarms, topic=HEARD, other_topic=None):
         ((), HEARD, "no alarm in CloudWatch", "create the alarms"),
         ((MetricAlarm("a", ()),), HEARD, "a has no action", "alarm_email"),
         ((MetricAlarm("a b", (TOPIC,), False),), HEARD, "are disabled", "enable-alarm-actions --alarm-names 'a b'"),
-        ((ALARM,), None, "does not exist", "create it again"),
-        ((ALARM,), Topic(0), "has no subscription", "subscribe"),
-        ((ALARM,), Topic(0, pending=1), "only an unconfirmed subscription", "follow the link"),
+        ((ALARM,), None, "does not exist", SAFE_CONFIRMATION),
+        ((ALARM,), Topic(0), "has no subscription", SAFE_CONFIRMATION),
+        ((ALARM,), Topic(0, pending=1), "only an unconfirmed subscription", SAFE_CONFIRMATION),
         ((ALARM,), Topic(1, has_key_of_aws=True), "AWS's own KMS key", "cloudwatch.amazonaws.com"),
     ],
 )
@@ -79,15 +83,18 @@ def examined():
     return only
 
 
-def put_alarm(metric, topic):
+def put_alarm(expected, topic, **changes):
+    terms = {"ComparisonOperator": "GreaterThanThreshold", "Threshold": 0}
+    if expected is Expected.URGENT:
+        terms |= {"Threshold": 1, "TreatMissingData": "breaching"}
     client("cloudwatch").put_metric_alarm(
-        AlarmName=metric,
+        AlarmName=expected,
         AlarmActions=[topic],
         Namespace=NAMESPACE,
-        MetricName=metric,
+        MetricName=expected.metric,
         Dimensions=[{"Name": DIMENSION, "Value": "prod"}],
         EvaluationPeriods=1,
-        ComparisonOperator="GreaterThanThreshold",
+        **terms | changes,
     )
 
 
@@ -106,12 +113,14 @@ def test_it_follows_each_metric_to_its_topic(gateway):
     assert json.loads(request.split(" ", 2)[2])["Dimensions"] == [{"Name": "Cluster", "Value": "prod"}]
 
     topic = client("sns").create_topic(Name="alarms")["TopicArn"]
-    put_alarm(Metric.NEEDS_OPERATOR, topic)
+    put_alarm(Expected.NEEDS_OPERATOR, topic)
     assert "has no subscription" in examined().found
 
     answers_with(gateway, SubscriptionsConfirmed=1, SubscriptionsPending=0)
+    assert "as the alarm urgent does" in examined().found
+    put_alarm(Expected.URGENT, topic)
     assert "metric OldImage" in examined().found
-    put_alarm(Metric.OLD_IMAGE, topic)
+    put_alarm(Expected.OLD_IMAGE, topic)
     assert examined().level is Level.OK
 
     gateway.clear()
@@ -123,7 +132,28 @@ def test_it_follows_each_metric_to_its_topic(gateway):
     gateway.clear()
     client("sns").delete_topic(TopicArn=topic)
     assert "does not exist" in examined().found
-    client("cloudwatch").delete_alarms(AlarmNames=list(Metric))
+    client("cloudwatch").delete_alarms(AlarmNames=list(Expected))
+
+
+@pytest.mark.parametrize(
+    ("expected", "changes", "level"),
+    [
+        (Expected.URGENT, {"TreatMissingData": "notBreaching"}, Level.WARNING),
+        (Expected.URGENT, {"Threshold": 0}, Level.WARNING),
+        (Expected.URGENT, {"ComparisonOperator": "GreaterThanOrEqualToThreshold"}, Level.WARNING),
+        (Expected.URGENT, {"ComparisonOperator": "GreaterThanOrEqualToThreshold", "Threshold": 2}, Level.OK),
+        (Expected.URGENT, {"ActionsEnabled": False}, Level.WARNING),
+        (Expected.NEEDS_OPERATOR, {"ActionsEnabled": False}, Level.WARNING),
+    ],
+)
+def test_neither_alarm_on_the_one_metric_stands_in_for_the_other(gateway, expected, changes, level):
+    answers_with(gateway, SubscriptionsConfirmed=1, SubscriptionsPending=0)
+    for each in Expected:
+        put_alarm(each, TOPIC, **(changes if each is expected else {}))
+    found = examined()
+    gateway.clear()
+    client("cloudwatch").delete_alarms(AlarmNames=list(Expected))
+    assert found.level is level
 
 
 def test_a_topics_attributes_are_read(gateway):
