@@ -7,13 +7,14 @@ of etcd that its image's description names. The user's command is this checkout'
 import json
 import re
 import tomllib
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
 
 from agent import __version__
-from lab.etcd.members import ClientTls
+from lab.etcd.members import ClientTls, as_user
 from lab.spec import REGION
 from tests.delivery import application, security_groups, small_production
 from tests.delivery.debs import VERSION, empty_deb
@@ -26,6 +27,7 @@ from tests.kit.lab import etcd_upgrade
 from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.instance_role import denials
 from tests.kit.lab.mixed_fleet import Versions
+from tests.kit.lab.production import OBSERVER
 from tests.kit.lab.recovery import RAISED_BY
 from tests.kit.load import steady_load
 from tests.kit.manual.changelog import Step, upgrade_steps
@@ -43,6 +45,13 @@ TAKE_AWAY = {"DeleteTopic", "Unsubscribe", "DeletePolicy", "DetachRolePolicy", "
 def provider() -> int:
     """`test_terraform_update.py` upgrades with the newest."""
     return OLDEST.provider
+
+
+@pytest.fixture(autouse=True)
+def login() -> Iterator[None]:
+    """The README's cluster starts with authentication."""
+    with as_user(OBSERVER, OBSERVER):
+        yield
 
 
 def main_tf(user: User) -> Path:
@@ -105,10 +114,14 @@ class Cluster:
         small_production.save_the_readmes_block(user)
         user.types(f"{IN_ITS_FOLDER}terraform init\nterraform apply")
 
-        # The test itself lists the members, and writes outside the declared client's prefix.
-        files = user.home / "root"
-        user.types(f"etcd-asg-agent tls issue --cluster prod --client root --out {files}")
-        lab.tls = ClientTls(files / "ca.crt", files / "root.crt", files / "root.key")
+        # The kit speaks to etcd's gateway, which refuses a common name. So it logs in by a password.
+        files = user.home / OBSERVER
+        user.types(f"""
+            etcd-asg-agent tls issue --cluster prod --client {OBSERVER} --no-common-name --life 1d --out {files}
+            etcd-asg-agent etcdctl --cluster prod user add {OBSERVER}:{OBSERVER}
+            etcd-asg-agent etcdctl --cluster prod user grant-role {OBSERVER} root
+        """)
+        lab.tls = ClientTls(files / "ca.crt", files / f"{OBSERVER}.crt", files / f"{OBSERVER}.key")
         wait_whole(lab, 3, WITHIN_S)
 
         outputs = json.loads(user.types(f"{IN_ITS_FOLDER}terraform output -json"))

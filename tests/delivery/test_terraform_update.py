@@ -4,6 +4,7 @@ To be cheap, the cluster has one member and no load balancer, and the packages a
 none. The test instead tells the lab which agent new instances run. Other tests roll three members.
 """
 
+import json
 import re
 import subprocess
 from pathlib import Path
@@ -12,15 +13,15 @@ import pytest
 
 from agent import __version__
 from lab.client import Lab
-from tests.delivery import small_production
+from lab.spec import REGION
+from tests.delivery import application, small_production
 from tests.delivery.debs import empty_deb
 from tests.delivery.small_production import COMMITS, IN_ITS_FOLDER, SMALL, ApplyAChange, public_subnet, running_image
 from tests.delivery.user import MARKS, User
 from tests.kit.checkout import ROOT
 from tests.kit.etcd.versions import pinned
 from tests.kit.lab.mixed_fleet import Versions
-from tests.kit.lab.production import ADDS_A_CLIENT
-from tests.kit.manual.pages import Block, Blocks, blocks_to_run, runs
+from tests.kit.manual.pages import Blocks, blocks_to_run, runs
 from tests.kit.releases import CHECKOUT, LAST_RELEASE
 
 pytestmark = MARKS
@@ -44,13 +45,9 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
     assert_the_login(lab, built_by=builds_of(user)[0])
 
     change.wait_for_status()
-    (step_2,) = blocks_to_run("production.md#2-build-the-image")
-    in_the_first_shell = f"{step_2.commands[0]}\n{IN_ITS_FOLDER}"
-    adds_client = Block("a test", f"export ETCDCTL_ENDPOINTS=$({FINDS_THE_MEMBER}){ADDS_A_CLIENT}")
-    assert user.types(in_the_first_shell + adds_client.script).endswith("\n/app/hello\nworld\n")
-    reads = (
-        "".join(f"{each}\n" for each in adds_client.commands if each.startswith("export ")) + "etcdctl get /app/hello"
-    )
+    fetches_files = json.loads(user.types(f"{IN_ITS_FOLDER}terraform output -json fetch_commands"))["app"]
+    application.machine(user).types(IN_ITS_FOLDER + fetches_files)
+    as_the_client(user, "put /app/hello world")
 
     user.types(f"git checkout -qf {new_commit}")
     package = empty_deb(user.home / "ready.deb")
@@ -72,7 +69,7 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
     assert f" agent={__version__} " in new_image["Description"]
     assert f" commit={new_commit[:12]} " in new_image["Description"]
     assert_the_login(lab, built_by=builds_of(user)[-1])
-    assert user.types(in_the_first_shell + reads).endswith("/app/hello\nworld\n")
+    assert as_the_client(user, "get /app/hello").endswith("/app/hello\nworld\n")
     assert_the_module_reads_the_description(user, new_image)
 
     agents.set_default(agents.released)
@@ -85,7 +82,15 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
     assert (running_image(lab), source_of_the_module(infra)) == (old_image, old_source)
     assert lab.aws("sns").list_subscriptions()["Subscriptions"] == subscriptions
     assert_the_login(lab, built_by=builds_of(user)[0])
-    assert user.types(in_the_first_shell + reads).endswith("/app/hello\nworld\n")
+    assert as_the_client(user, "get /app/hello").endswith("/app/hello\nworld\n")
+
+
+def as_the_client(user: User, words: str) -> str:
+    """Run etcdctl with the files that the declared client has fetched before the upgrade."""
+    files = "--cacert app/ca.crt --cert app/client.crt --key app/client.key"
+    return user.types(
+        f"export AWS_REGION={REGION}\n{IN_ITS_FOLDER}etcdctl --endpoints $({FINDS_THE_MEMBER}) {files} {words}"
+    )
 
 
 def create_by_the_released_page(user: User) -> None:
