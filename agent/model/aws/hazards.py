@@ -138,6 +138,8 @@ class AwsSettings:
 
 Command = tuple[str, ...]
 
+TERMINATE = "terminate-instance-in-auto-scaling-group"
+
 
 @dataclass(frozen=True, slots=True)
 class HazardRow:
@@ -169,7 +171,7 @@ def found(seen: AwsSettings | Unknown) -> tuple[AccountFinding, ...]:
 
 def who_may_run(fix: Iterable[str]) -> str:
     """Return whose credentials this command needs. An operator has the rights of `iam-policy --for operator`."""
-    allowed_to_operators = {"cancel-instance-refresh", "terminate-instance-in-auto-scaling-group"}
+    allowed_to_operators = {"cancel-instance-refresh", TERMINATE}
     return "an AWS administrator" if allowed_to_operators.isdisjoint(fix) else "an operator"
 
 
@@ -185,6 +187,11 @@ def unread(seen: AwsSettings) -> Mapping[Source, Unknown]:
         ]
     # In reverse order, the first error of a source overwrites its later ones.
     return {source: value for source, value in reversed(read) if isinstance(value, Unknown)}
+
+
+def unread_settings(seen: AwsSettings | Unknown) -> dict[str, Unknown]:
+    """Return why each unread AWS setting is unknown, by its name. If none was read, the one key is "settings"."""
+    return {"settings": seen} if isinstance(seen, Unknown) else {str(what): why for what, why in unread(seen).items()}
 
 
 def by_reason(missing: Iterable[tuple[str, Unknown]]) -> Mapping[Unknown, str]:
@@ -355,7 +362,7 @@ def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, 
         # command replaces only the first of them. Its replacement gets a weight of 1.
         replace = ("--instance-id", group.weighted[0], "--no-should-decrement-desired-capacity")
         fact = f"group {group.name}: {group.uncounted}, because {', '.join(group.weighted)} had a weight at launch"
-        yield fact, _aws("autoscaling", "terminate-instance-in-auto-scaling-group", *replace)
+        yield fact, _aws("autoscaling", TERMINATE, *replace)
     elif group.uncounted is not None:
         unit = (
             ("--mixed-instances-policy", group.unweighted) if group.unweighted else ("--desired-capacity-type", "units")

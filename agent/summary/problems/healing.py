@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from agent.model.aws.finding import AccountFinding
-from agent.model.aws.hazards import Hazard
+from agent.model.aws.hazards import TERMINATE, Hazard
 from agent.model.aws.healing import Need, findings
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.decision.advice import Do, Step, repair, run
@@ -53,7 +53,10 @@ def problem_of(finding: AccountFinding) -> Problem:
 
 def _fix(finding: AccountFinding, *, with_reason: bool = False) -> Step:
     what = f"{problem_of(finding).what}: {finding.remedy}" if with_reason else finding.remedy
-    return replace(repair(what, by_hand=finding.command), forbids_termination=finding.forbids_termination)
+    # A hazard is also shown in an outage, and its fix names the next instance as soon as the first one is ending.
+    only_if = "all wanted voters answer, and no instance is ending" if TERMINATE in finding.command else ""
+    step = repair(what, only_if=only_if, by_hand=finding.command)
+    return replace(step, forbids_termination=finding.forbids_termination)
 
 
 def findings_beside(summary: Summary, prerequisites: Prerequisites) -> tuple[AccountFinding, ...]:

@@ -64,6 +64,12 @@ def test_the_fix_says_whose_credentials_it_needs(scene):
     assert scene.summary_with(refresh).todo.startswith("As an operator, ")
 
 
+def test_a_fix_that_terminates_an_instance_is_only_for_a_whole_cluster(scene):
+    scene.loses(A)
+    text = " ".join(shown(scene, seen(uncounted="it counts weights", weighted=(C,))).split())
+    assert "If all wanted voters answer, and no instance is ending, as an operator, fix that" in text
+
+
 def test_without_a_quorum_the_fix_is_shown_below_the_outage(scene):
     scene.loses(A)
     scene.loses(C)
