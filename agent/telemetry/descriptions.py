@@ -11,7 +11,7 @@ from typing import Any
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.decide.shared.hold import current_hold
 from agent.model.aws.finding import AccountFinding
-from agent.model.aws.hazards import AwsSettings, found, unread
+from agent.model.aws.hazards import found
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.decision import plain_names
 from agent.model.decision.actions import Action, Decision
@@ -120,7 +120,7 @@ def hazards(prerequisites: Prerequisites) -> dict[str, Any]:
     """
     return {
         "found": [plain(_hazard(finding)) for finding in found(prerequisites.settings)],
-        "unknown": plain(unread_settings(prerequisites.settings) | prerequisites.unread),
+        "unknown": plain(prerequisites.all_unread),
         "attachments": plain(prerequisites.attachments),
     }
 
@@ -128,11 +128,6 @@ def hazards(prerequisites: Prerequisites) -> dict[str, Any]:
 def _hazard(finding: AccountFinding) -> dict[str, object]:
     texts = {"fact": finding.fact, "consequence": finding.consequence, "command": shlex.join(finding.command)}
     return {"hazard": finding.check, "group": finding.group, **texts, "severe": finding.severe}
-
-
-def unread_settings(seen: AwsSettings | Unknown) -> dict[str, Unknown]:
-    """Return why each unread AWS setting is unknown, by its name. If none was read, the one key is "settings"."""
-    return {"settings": seen} if isinstance(seen, Unknown) else {str(what): why for what, why in unread(seen).items()}
 
 
 def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any]:

@@ -25,7 +25,7 @@ from agent.decide.recovery.loss import Lost, NotProven
 from agent.decide.shared.hold import current_hold
 from agent.model.aws.finding import AccountFinding
 from agent.model.aws.fleet import Group
-from agent.model.aws.hazards import Hazard, by_reason, found, verdicts
+from agent.model.aws.hazards import Hazard, by_reason, found, unread_settings, verdicts
 from agent.model.aws.healing import findings
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.bucket.generation import GenerationRecord, fresh_reports
@@ -199,8 +199,8 @@ class Reporter:
 
         # Log one line for each reason why settings could not be read, and again only if it affects other settings.
         # Any other failed read only shows in `/status`: a role may lack the optional statements for it.
-        unread_before = by_reason(descriptions.unread_settings(before.settings).items())
-        for why, what in by_reason(descriptions.unread_settings(seen.settings).items()).items():
+        unread_before = by_reason(unread_settings(before.settings).items())
+        for why, what in by_reason(unread_settings(seen.settings).items()).items():
             if unread_before.get(why) != what:
                 log.warning("cannot look at AWS's settings", extra=facts(what=what, why=why.why, detail=why.detail))
 

@@ -119,3 +119,27 @@ def test_a_bug_in_one_check_stops_neither_the_thread_nor_the_next_check():
     stop = Mock(wait=Mock(side_effect=[False, False, True]))
     look_out([lambda: 1 / 0, lambda: calls.append("next")], stop, lambda *_: calls.append("bug"))
     assert calls == ["bug", "next"] * 2
+
+
+@pytest.mark.parametrize(("why", "minutes"), [(UnknownReason.THROTTLED, 120), (UnknownReason.DENIED, 5)])
+@pytest.mark.parametrize(("part", "harmful"), [("settings", JUDGED_BY_ELB), ("state", SUSPENDED)])
+def test_a_failed_read_ends_no_finding_unless_the_failure_lasts(part, harmful, why, minutes):
+    account = Account()
+    setattr(account, part, harmful)
+    account.stays(account.state, 1)
+    setattr(account, part, Unknown(why) if part == "settings" else Prerequisites(Unknown(why)))
+    account.stays(account.state, minutes - 1)
+    assert findings(account.check.seen)
+    account.stays(account.state, 60)
+    assert not findings(account.check.seen)
+    assert account.check.seen.all_unread
+
+
+def test_a_read_that_always_fails_hides_no_repair():
+    account = Account()
+    safe, account.settings = account.settings, JUDGED_BY_ELB
+    without_subnets = with_group(subnets=Unknown(UnknownReason.TIMEOUT))
+    account.stays(without_subnets, 1)
+    account.settings = safe
+    account.stays(without_subnets, 5)
+    assert not findings(account.check.seen)

@@ -12,7 +12,7 @@ from datetime import timedelta
 
 from agent.model.aws.bucket_rules import BucketRules
 from agent.model.aws.fleet import Transition
-from agent.model.aws.hazards import AwsSettings
+from agent.model.aws.hazards import AwsSettings, unread_settings
 from agent.model.known import NOT_ASKED, Unknown, known_or
 
 Tags = frozenset[tuple[str, str]]
@@ -173,6 +173,11 @@ class Prerequisites:
     def unread(self) -> dict[str, Unknown]:
         """The parts that could not be read, by their names in messages."""
         return {name: part for name, part in self._parts() if isinstance(part, Unknown)}
+
+    @property
+    def all_unread(self) -> dict[str, Unknown]:
+        """The same, with the settings that the hazards are judged by."""
+        return unread_settings(self.settings) | self.unread
 
     def _parts(self) -> Iterator[tuple[str, object]]:
         """Yield each part whose read can fail, with its name in messages. A name repeats for each group or template."""
