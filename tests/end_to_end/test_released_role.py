@@ -1,4 +1,4 @@
-"""A role from before the log archive: the archive is off, the commands say why, and nothing else changes."""
+"""A role from before the log archive: the archive is off, the commands say why, and the cluster stays healthy."""
 
 import json
 from typing import Any
@@ -47,7 +47,8 @@ def test_the_archive_is_off_until_the_printed_statements_are_granted(make_lab: M
         wait_until(lambda: summary_of(lab.instances()[0]).get("health") == "healthy", 120, "a healthy verdict")
 
         status = on_machine(lab, lab.instances()[0], "status", "--check")
-        assert (status.returncode, status.stdout.splitlines()[0]) == (0, "Healthy: 3 of 3 voters answer.")
+        verdict = "Healthy, but the log archive is off, because S3 denies it."
+        assert (status.returncode, status.stdout.splitlines()[0]) == (0, verdict)
         printed = [json.loads(line) for line in status.stdout.splitlines() if line.strip().startswith("{")]
         assert printed == needed
         finding = doctor(lab)["log-archive"]

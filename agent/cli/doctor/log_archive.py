@@ -13,7 +13,7 @@ from agent.host.etcd_binary import EtcdBinary
 from agent.model.bucket.log_archive import ShippingState, can_be_archived
 from agent.model.known import Unknown
 from agent.settings.schema import Settings
-from agent.summary.problems.backups import ALLOW_THE_ARCHIVE
+from agent.summary.problems.backups import way_to_allow
 from agent.summary.values import LogArchive, Summary
 
 CHECK = "log-archive"
@@ -38,10 +38,10 @@ def check(interval: timedelta, etcd_version: str | Unknown, archive: LogArchive 
         found = "off: the raft log of etcd 3.4 has passwords in plain text"
         yield warning(CHECK, found, IMPACT, "upgrade every member to etcd 3.5 or later (docs/tasks/upgrade.md)")
     elif archive is not None and archive.missing_statements:
-        fix = f"{ALLOW_THE_ARCHIVE}. The role needs, with no restart: {','.join(archive.missing_statements)}"
+        fix = f"{way_to_allow(archive)}. The role needs, with no restart: {','.join(archive.missing_statements)}"
         yield warning(CHECK, "off: the instance role may not write it", IMPACT, fix)
     elif archive is not None and state is ShippingState.DENIED:
-        yield warning(CHECK, f"{state}: {archive.why}", IMPACT, ALLOW_THE_ARCHIVE)
+        yield warning(CHECK, f"{state}: {archive.why}", IMPACT, way_to_allow(archive))
     elif archive is not None and (state is ShippingState.FAILING or archive.behind_since):
         fix = "follow `etcd-asg-agent runbook EtcdLogArchiveBehind`"
         yield warning(CHECK, f"{state}: {archive.why or 'it is behind the cluster'}", IMPACT, fix)

@@ -20,15 +20,12 @@ from agent.summary.evidence import Evidence
 from agent.summary.intake.failing_services import BUCKET
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems import restore_tests
-from agent.summary.values import Problem, Summary
+from agent.summary.values import LogArchive, Problem, Summary
 
 NO_SNAPSHOT_FOR = timedelta(minutes=30)
 SNAPSHOT_OLD_AFTER = timedelta(hours=1)
 """These two times are those of the alerts EtcdNoSnapshot and EtcdSnapshotOld."""
 
-ALLOW_THE_ARCHIVE = (
-    "as an AWS administrator, allow the instance role to write it, or set snapshots.archive_interval to 0 to do without"
-)
 
 _restore_access = partial(steps.before_any_termination, "restore the access to the bucket", "until then")
 
@@ -117,10 +114,16 @@ def of_log_archive(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     archive = summary.backups.log_archive
     if archive is not None and archive.state is ShippingState.DENIED:
         what = "the log archive is off, because S3 denies it"
-        yield Kind.ARCHIVE_NOT_ALLOWED.problem(what, degrades=False).advising(repair(ALLOW_THE_ARCHIVE))
+        yield Kind.ARCHIVE_NOT_ALLOWED.problem(what, degrades=False).advising(repair(way_to_allow(archive)))
     if archive is not None and not archive.has_lost_access and _is_archive_overdue(summary, evidence):
         fix = repair("fix the cause that the line `log archive` gives. Until then, new writes may have no backup")
         yield Kind.ARCHIVE_BEHIND.problem("the log archive has not kept up", since=archive.behind_since).advising(fix)
+
+
+def way_to_allow(archive: LogArchive) -> str:
+    """Return the advice for a denied archive. No statement of the role outweighs another policy's denial."""
+    allow = "allow the instance role to write it" if archive.missing_statements else "correct the denial that AWS names"
+    return f"as an AWS administrator, {allow}, or set snapshots.archive_interval to 0 to do without"
 
 
 def _is_archive_overdue(summary: Summary, evidence: Evidence) -> bool:

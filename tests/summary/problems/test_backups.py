@@ -116,6 +116,7 @@ def test_a_log_archive_that_was_never_allowed_is_a_warning_with_doctors_advice(s
     assert summary.verdict.startswith("Healthy, but the log archive is off")
     assert alarming(summary) == [summary.problems[0]]
     assert "snapshots.archive_interval" in summary.todo
+    assert ("allow the instance role" in summary.todo) is denial.role_can_help
     assert fix in "".join(lines_of(scene))
 
     (finding,) = doctor.check(timedelta(seconds=1), "3.7.5", summary.backups.log_archive)
