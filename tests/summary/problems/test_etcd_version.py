@@ -6,6 +6,7 @@ import pytest
 
 from agent.model.etcd.credentials import Credentials
 from agent.model.etcd.installation import Installation
+from agent.model.hold import Hold
 from agent.summary.alarm import alarming
 from agent.summary.problem_kinds import Kind
 from tests.kit.examples import cluster as ex
@@ -46,6 +47,7 @@ def has_installed(scene: Scene, version: str, manifest=None, extra=()) -> None:
 def test_an_etcd_that_would_stop_a_recovery_is_the_verdict_and_raises_the_alarm(
     scene, version, needed, extra, what, fix
 ):
+    scene.aws.put(Hold("anna", "a milder warning", ex.NOW))
     has_installed(scene, version, ex.manifest(etcd_version=needed), extra)
     summary = scene.summary(B)
     (problem,) = alarming(summary)
