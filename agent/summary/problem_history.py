@@ -66,8 +66,9 @@ OFTEN_BRIEF = frozenset(
 BRIEF = timedelta(seconds=10)
 """The kinds in `OFTEN_BRIEF` must last so long. An election, a join, a restore or a start shows them for a moment."""
 
-MUST_LAST = dict.fromkeys(OFTEN_BRIEF, BRIEF) | {Kind.NEW_GENERATION: timedelta(minutes=12)}
-"""A recovery has its own lines, and is no trouble by itself. It gets further ones once it has raised the alarm."""
+ALARM_TAKES = timedelta(minutes=12)
+MUST_LAST = dict.fromkeys(OFTEN_BRIEF, BRIEF) | dict.fromkeys((Kind.NEW_GENERATION, Kind.ALARM_UNSENT), ALARM_TAKES)
+"""A recovery, which has its own lines, and failing calls to CloudWatch matter only once they can raise an alarm."""
 
 FOUND_AGAIN_WITHIN = timedelta(seconds=90)
 """How long an agent may need after its start to find a problem again. Most reads must first fail for a minute."""
@@ -185,8 +186,9 @@ def _untold(summary: Summary, history: Sequence[Change]) -> dict[Kind, Problem]:
     told = {*TOLD_OTHERWISE, *_told_this_time(summary, history)}
     # Every new cluster waits for its instances, so that counts only by the alarm.
     degrading = (problem for problem in summary.problems if problem.degrades and not Kind.ASSEMBLING.matches(problem))
+    unsent = filter(Kind.ALARM_UNSENT.matches, summary.problems)  # if no agent sends, their silence raises `urgent`
     untold: dict[Kind, Problem] = {}
-    for problem in (*degrading, *alarming(summary), *_old_image(summary)):
+    for problem in (*degrading, *alarming(summary), *unsent, *_old_image(summary)):
         kind = _KINDS.get(problem.label or "")
         if kind is not None and kind not in told:
             untold.setdefault(kind, problem)

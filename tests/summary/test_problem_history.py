@@ -79,7 +79,8 @@ def turns_of(scene: Scene, problem: Problem) -> list[Turn | None]:
 @pytest.mark.parametrize("kind", [kind for kind in Kind if kind.label and kind not in TOLD_OTHERWISE])
 def test_a_warning_has_a_beginning_and_an_end_if_it_raises_the_alarm(scene: Scene, kind: Kind) -> None:
     warning = kind.problem("it is so", degrades=False).advising(repair("repair it"))
-    assert turns_of(scene, warning) == ([] if kind.value.alarm is Alarm.NEVER else [Turn.BEGAN, Turn.ENDED])
+    raises_one = kind.value.alarm is not Alarm.NEVER or kind is Kind.ALARM_UNSENT  # that one by silence
+    assert turns_of(scene, warning) == ([Turn.BEGAN, Turn.ENDED] if raises_one else [])
 
 
 def test_a_first_cluster_is_a_problem_only_once_it_needs_an_operator(scene: Scene) -> None:
