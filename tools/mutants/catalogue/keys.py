@@ -12,8 +12,8 @@ MUTANTS = (
     Mutant(
         "get-hides-what-the-snapshot-lacks",
         "An operator without etcd takes a value of five minutes ago for the present one.",
-        "test_without_etcd_they_read_the_snapshot_and_warn_of_what_it_lacks",
-        never("_opened", "lack is not None"),
+        "test_without_etcd_they_print_nothing_and_name_the_snapshot",
+        never("newest_state", "lack is not None"),
     ),
     Mutant(
         "give-back-writes-without-a-condition",
