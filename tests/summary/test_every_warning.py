@@ -59,7 +59,7 @@ COLOURED_LINES = {
     "_etcd": [Kind.VOTER_STALLED, Kind.MEMBER_MISSING, Kind.MEMBER_DIFFERS, Kind.MEMBER_MISSING],
     "_agent": [Kind.AGENT_ALERTS, Kind.AGENT_DOWN],
     "facts": [Kind.HOLD_FORGOTTEN],
-    "_zones": ["A group with three zones rebalances by itself once EC2 has capacity. Fewer zones are a choice."],
+    "_zones": ["A group rebalances once EC2 has capacity. Fewer than three zones, or no AZRebalance, are a choice."],
     "volume_lines": [Kind.VOLUME_MOVES],
     "_backups": [
         Kind.NO_SNAPSHOT,
