@@ -92,6 +92,12 @@ class Scene:
         facts = {"fleet": NOT_ASKED, "head": NOT_ASKED, "answers": Answers(), **seen}
         return self.plays(ex.a_healthy_three(name).seeing(**facts), decision)
 
+    def restarts(self, name: str, *, with_its_file: bool = True) -> None:
+        history = self.agents[name].history if with_its_file else ()
+        self.agents[name] = Summariser(ex.a_healthy_three(name).policy, lambda: AgentState.RUNNING, history)
+        self.states.pop(name, None)
+        self.plays(ex.a_healthy_three(name))
+
     def passes(self, seconds: float) -> None:
         self.aws.sim.skip(seconds)
 

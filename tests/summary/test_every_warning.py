@@ -19,7 +19,7 @@ from agent.summary.alarm import alarming
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems.healing import problem_of
 from tests.kit.checkout import ROOT
-from tests.model.aws.test_hazards import HARMFUL
+from tests.kit.examples.hazards import HARMFUL
 
 CHOSEN = "An operator has chosen it, and may keep it. The alarm would stand for good, and hide the next warning."
 UNDER_WAY = "It is a step of an operator's own work, which may take days. Members and backups work meanwhile."

@@ -6,7 +6,6 @@ from datetime import timedelta
 
 import pytest
 
-from agent.daemon.summary.summariser import Summariser
 from agent.model.bucket.recorded_changes import for_viewers
 from agent.model.change import MOST_KEPT, Change, Turn
 from agent.model.decision.actions import AlertOperator, Decision
@@ -46,13 +45,6 @@ def story(scene: Scene, at: str = A) -> list[tuple[int, str]]:
 def is_corrupt(scene: Scene, is_so: bool, after: float = 10) -> None:
     scene.reports(C, errors=("alarm:CORRUPT",) if is_so else ())
     all_look(scene, after)
-
-
-def restarts(scene: Scene, name: str, *, with_its_file: bool = True) -> None:
-    history = scene.agents[name].history if with_its_file else ()
-    scene.agents[name] = Summariser(ex.a_healthy_three(name).policy, lambda: AgentState.RUNNING, history)
-    scene.states.pop(name, None)
-    scene.plays(ex.a_healthy_three(name))
 
 
 @pytest.mark.parametrize("kind", [kind for kind in Kind if kind.label])
@@ -140,7 +132,7 @@ def test_new_runs_of_all_agents_repeat_no_beginning_and_record_the_end(scene: Sc
     all_look(scene, 700)
 
     for name in (A, B, C):
-        restarts(scene, name, with_its_file=with_its_file)
+        scene.restarts(name, with_its_file=with_its_file)
         all_look(scene)
     is_corrupt(scene, False)
     assert story(scene) == [(10, BEGAN), (750, ENDED)]
@@ -159,7 +151,7 @@ def test_a_problem_that_one_agent_alone_sees_lasts_through_that_agents_restart(s
 
     scene.states[B] = AgentState.STARTING
     all_look(scene)
-    restarts(scene, B)
+    scene.restarts(B)
     all_look(scene)  # B has not found the problem again yet
     only_b_cannot_ask_c()
     assert story(scene) == [began]
@@ -187,7 +179,7 @@ def test_an_agent_that_was_stopped_learns_of_the_end(scene: Scene) -> None:
         scene.agents[name].history += tuple(Change(scene.now, "leader", str(n)) for n in range(2 * changes.SHOWN))
 
     scene.passes(700)
-    restarts(scene, B)
+    scene.restarts(B)
     all_look(scene)
     all_look(scene, 90)
     assert story(scene, B) == [(10, BEGAN), (20, ENDED)]
@@ -248,12 +240,12 @@ def test_what_other_lines_tell_gets_none(scene: Scene) -> None:
 
 def test_an_alert_is_told_although_it_begins_and_ends_with_a_start_of_its_agent(scene: Scene) -> None:
     for _ in range(2):
-        restarts(scene, B)
+        scene.restarts(B)
         scene.quiet_round(B, Decision(AlertOperator("mend it", Reason.LOCKED_OUT), "why", "alert"))
         scene.summary(B)
         scene.passes(700)
 
-    restarts(scene, B)
+    scene.restarts(B)
     all_look(scene)
     all_look(scene, 90)
     told = [change for change in scene.agents[A].history if change.aspect == "alert"]

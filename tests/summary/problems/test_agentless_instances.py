@@ -8,9 +8,11 @@ import pytest
 from agent.cli.doctor import running_agent
 from agent.cli.shared.finding import Level
 from agent.model.aws.fleet import Group, InstanceState
+from agent.summary.alarm import alarming
 from agent.summary.values import AgentState, Health
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C, D
+from tests.kit.examples.hazards import seen
 from tests.summary.scene import Scene
 
 LABEL = "instance-without-agent"
@@ -137,3 +139,11 @@ def test_an_agent_that_never_started_may_lack_its_volume(scene: Scene) -> None:
     scene.passes(20)
     scene.summary()  # it finds the instance, and the next one asks its agent
     assert "-u etcd-data-volume -u etcd-kept-volume`" in scene.summary().todo
+
+
+def test_a_group_without_an_agent_is_one_problem(tagged):
+    lists(tagged, group="web")
+    tagged.listing = replace(tagged.listing, groups=(tagged.listing.groups[0], Group("web", 1, agentless=True)))
+    tagged.passes(60)
+    tagged.summary()
+    assert [each.label for each in alarming(tagged.summary_with(seen(agentless=True)))] == [LABEL]

@@ -1,12 +1,9 @@
 """A severe hazard is a problem, and raises the alarm. A mild one is only a line of `status`."""
 
-from dataclasses import replace
-
 import pytest
 
 from agent.cli.doctor import hazards as doctor
 from agent.cli.status.screen import screen
-from agent.model.aws.fleet import Group
 from agent.model.aws.hazards import Hazard, found
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.bucket.handover import Phase
@@ -19,9 +16,8 @@ from agent.summary.values import Health
 from agent.telemetry.descriptions import hazards
 from agent.telemetry.json_values import plain
 from tests.kit.examples.cluster import NOW, A, C
-from tests.model.aws.test_hazards import HARMFUL, seen
-from tests.summary.problems.test_agentless_instances import lists, tagged  # noqa: F401 - a fixture
-from tests.summary.problems.test_handover import entry, scene_with
+from tests.kit.examples.hazards import HARMFUL, seen
+from tests.summary.problems.handover_scenes import entry, scene_with
 
 SEVERE = [settings for _, settings, _ in HARMFUL if found(settings)[0].severe]
 MILD = [settings for _, settings, _ in HARMFUL if not found(settings)[0].severe]
@@ -77,14 +73,6 @@ def test_without_a_quorum_the_fix_is_shown_below_the_outage(scene):
     assert text.startswith("No quorum")
     assert "Also: group etcd uses ELB health checks" in text
     assert "--health-check-type EC2" in text
-
-
-def test_a_group_without_an_agent_is_one_problem(tagged):  # noqa: F811
-    lists(tagged, group="web")
-    tagged.listing = replace(tagged.listing, groups=(tagged.listing.groups[0], Group("web", 1, agentless=True)))
-    tagged.passes(60)
-    tagged.summary()
-    assert [each.label for each in alarming(tagged.summary_with(seen(agentless=True)))] == [Kind.WITHOUT_AGENT.label]
 
 
 def test_a_capacity_that_an_agent_alerts_is_one_problem(scene):

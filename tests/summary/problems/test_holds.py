@@ -13,9 +13,8 @@ from agent.summary.values import Health
 from tests.kit.checkout import ROOT
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C
-from tests.summary.problems.test_handover import scene_with
+from tests.summary.problems.handover_scenes import scene_with
 from tests.summary.scene import Scene
-from tests.summary.test_problem_history import restarts
 
 HOUR = 3600
 
@@ -65,7 +64,7 @@ def test_a_tags_time_outlasts_the_restart_of_each_agent(scene: Scene) -> None:
     on_the_group(scene)
     alarms_after(scene, 0)
     for name in (A, B, C):
-        restarts(scene, name)
+        scene.restarts(name)
         assert not alarms_after(scene, HOUR)
     assert alarms_after(scene, HOUR)
 
