@@ -470,15 +470,17 @@ def _of_instance(was: Row, row: Row, at: datetime, *, both_served: bool) -> Iter
     # A silence counts only while a quorum answers. Otherwise a cut-off agent would report it of all the others.
     # A member that had never `started` is silent too, but its first answer is no return.
     if both_served and was.started and silence_changed:
-        if row.etcd is EtcdState.SILENT:
-            yield of_silence(name, at)
-        else:
-            yield Change(at, f"{name} {ETCD}", f"{name} answers again", Event.ANSWERS)
+        yield of_silence(name, at) if row.etcd is EtcdState.SILENT else of_answer(name, at)
 
     if was.ec2 and row.ec2 and was.ec2 != row.ec2:
         yield Change(at, f"{name} ec2", f"EC2 reports {name} as {row.ec2}")
     if was.differs_since is None and row.differs_since is not None:
         yield Change(at, f"{name} data", f"{name} has other data than the majority")
+
+
+def of_answer(instance: str, at: datetime) -> Change:
+    """Return the change that ends a member's silence."""
+    return Change(at, f"{instance} {ETCD}", f"{instance} answers again", Event.ANSWERS)
 
 
 def of_silence(instance: str, at: datetime) -> Change:

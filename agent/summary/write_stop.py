@@ -18,7 +18,7 @@ from datetime import datetime, timedelta
 
 from agent.model.change import Change, Event, Turn
 from agent.model.ids import ClusterId
-from agent.summary.changes import of_silence
+from agent.summary.changes import of_answer, of_silence
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems.replaced_members import is_replaced
@@ -51,7 +51,7 @@ class WriteStop:
     withheld: tuple[Change, ...] = ()
 
     def after(
-        self, summary: Summary, evidence: Evidence, found: Iterable[Change]
+        self, summary: Summary, evidence: Evidence, found: Iterable[Change], history: Iterable[Change]
     ) -> tuple[WriteStop, tuple[Change, ...]]:
         """Return the state after this summary, and the changes to record. `found` are those that it has shown."""
         now = summary.at
@@ -88,8 +88,26 @@ class WriteStop:
         serves_since = stop.serves_since or (now if serves else None)
         if serves and serves_since is not None and (_is_whole(summary) or now - serves_since >= SETTLES_WITHIN):
             # `ProblemHistory` finds a remaining problem again. But no later summary shows a silence as a change.
-            return WriteStop(), (*recorded, *_silences(summary))
+            return WriteStop(), (*recorded, *_silences(summary, (*history, *recorded)))
         return replace(stop, serves_since=serves_since, withheld=tuple(withheld)), tuple(recorded)
+
+
+def not_withheld(changes: Iterable[Change], stopped_at: datetime, formed_at: datetime) -> Iterator[Change]:
+    """Yield the beginning and the end of each recorded trouble that the restore has both caused and ended.
+
+    An agent can meet a stopped member before it reads the hold. Only the record tells later when the stop began.
+    """
+    if formed_at - stopped_at >= LONGEST:
+        return
+
+    began: dict[str, Change] = {}
+    for change in changes:
+        if _begins_a_trouble(change):
+            began[change.subject] = change
+        elif _ends_one(change, began.values()):
+            beginning = began.pop(change.subject)
+            if stopped_at <= beginning.at <= formed_at and change.at <= formed_at + SETTLES_WITHIN:
+                yield from (beginning, change)
 
 
 def _shows_a_stop(summary: Summary, evidence: Evidence) -> bool:
@@ -116,5 +134,12 @@ def _is_whole(summary: Summary) -> bool:
     return not any(problem.degrades and problem.label in _LABELS for problem in summary.problems)
 
 
-def _silences(summary: Summary) -> Iterator[Change]:
-    return (of_silence(row.instance, summary.at) for row in summary.members if row.etcd is EtcdState.SILENT)
+def _silences(summary: Summary, history: Iterable[Change]) -> Iterator[Change]:
+    """Yield who is silent now, and who answers again after a recorded silence."""
+    last = {change.subject: change.event for change in history if change.event in (Event.SILENT, Event.ANSWERS)}
+    for row in summary.members:
+        answer = of_answer(row.instance, summary.at)
+        if row.etcd is EtcdState.SILENT:
+            yield of_silence(row.instance, summary.at)
+        elif row.works and last.get(answer.subject) == Event.SILENT:
+            yield answer

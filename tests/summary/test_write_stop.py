@@ -81,6 +81,16 @@ def test_a_restore_that_works_leaves_no_trouble(scene: Scene, sees_the_hold: boo
     assert troubles(scene) == ["i-c fell silent"], "the restore is over"
 
 
+def test_a_silence_that_was_recorded_before_the_hold_was_read_gets_its_end(scene: Scene) -> None:
+    scene.summary()
+    scene.answers[C] = ex.SILENT
+    stops(scene)
+    starts(scene, A, B)
+    scene.reports(C, cluster_id=OTHER_CLUSTER)
+    of_c = [change.event for change in scene.summary().changes if change.subject == "i-c etcd"]
+    assert of_c == [Event.SILENT, Event.ANSWERS]
+
+
 def test_a_member_that_does_not_come_back_is_recorded(scene: Scene) -> None:
     stops(scene)
     starts(scene, A, B)

@@ -1,8 +1,8 @@
 """Makes one entry of an operator's restore, in place of the many changes that it causes. It reads nothing.
 
 `recover` stops the old members and starts new ones. So each agent records a hold, a stopped etcd, new members and a new
-leader. The generation's entry stands for those steps. The agents do not record the troubles that the stop causes
-(`agent.summary.write_stop`), so a trouble in the history is a real one, and is shown.
+leader. The generation's entry stands for those steps. `agent.summary.write_stop` says which troubles the stop causes.
+Any other trouble in the history is a real one, and is shown.
 """
 
 import re
@@ -15,7 +15,7 @@ from agent.model.bucket.snapshot import NAME
 from agent.model.change import ETCD, HOLD, LEADER, ROLE, Change, Event
 from agent.model.commands import PROGRAM, advised, command_line
 from agent.model.units import counted
-from agent.summary.write_stop import SETTLES_WITHIN
+from agent.summary.write_stop import SETTLES_WITHIN, not_withheld
 
 CLOCKS_DIFFER_BY = timedelta(seconds=2)
 
@@ -52,18 +52,21 @@ def steps_of_stops(
 
     A generation that has not formed keeps all its changes, because they may show why.
     """
-    for record in records:
-        stopped_at = record.provenance.stopped_at
-        if stopped_at is None or record.generation not in formed_at:
-            continue
+    stops = [
+        (record.provenance.stopped_at - CLOCKS_DIFFER_BY, formed_at[record.generation])
+        for record in records
+        if record.provenance.stopped_at is not None and record.generation in formed_at
+    ]
+    no_troubles = {change for since, formed in stops for change in not_withheld(changes, since, formed)}
+    yield from no_troubles
 
-        since = stopped_at - CLOCKS_DIFFER_BY
-        until = formed_at[record.generation] + SETTLES_WITHIN
-        meanwhile = [change for change in changes if since <= change.at <= until]
+    others = [change for change in changes if change not in no_troubles]
+    for since, formed in stops:
+        meanwhile = [change for change in others if since <= change.at <= formed + SETTLES_WITHIN]
         steps = (change for change in meanwhile if change.subject in (HOLD, LEADER) or change.aspect in (ETCD, ROLE))
 
         # A member that fell silent keeps its starts and stops, which show what became of it.
-        silences = (change for change in changes if change.event in (Event.SILENT, Event.ANSWERS))
+        silences = (change for change in others if change.event in (Event.SILENT, Event.ANSWERS))
         before = {change.subject: change for change in silences if change.at < since}
         troubled = {change.subject for change in (*before.values(), *meanwhile) if change.event == Event.SILENT}
         yield from (change for change in steps if change.subject not in troubled)

@@ -103,3 +103,21 @@ def test_the_steps_are_left_out_and_no_trouble_is():
     assert set(steps_of_stops([restore(stopped_at=NOW)], {2: at(20)}, changes)) == set(of_the_stop)
     assert not any(steps_of_stops([restore(stopped_at=NOW)], {}, changes)), "it has not formed"
     assert not any(steps_of_stops([restore()], {2: at(20)}, changes)), "nothing was stopped"
+
+
+def test_so_is_what_an_agent_took_for_a_trouble_before_it_had_read_the_hold():
+    of_the_stop = [
+        Change(at(3), "i-a etcd", "stopped etcd"),
+        Change(at(4), "i-a etcd", "fell silent", Event.SILENT),
+        Change(at(5), "i-b quorum", "sees no quorum", Event.NO_QUORUM),
+        Change(at(21), "i-b quorum", "learns that other members have a quorum", Event.QUORUM_ELSEWHERE),
+        Change(at(22), "i-a etcd", "answers again", Event.ANSWERS),
+    ]
+    afterwards = [
+        Change(at(30), "i-b quorum", "sees no quorum", Event.NO_QUORUM),
+        Change(at(40), "i-b quorum", "sees a quorum", Event.QUORUM),
+    ]
+    for_good = Change(at(2), "i-c etcd", "fell silent", Event.SILENT)
+    records = [restore(stopped_at=NOW)]
+    assert set(steps_of_stops(records, {2: at(20)}, [for_good, *of_the_stop, *afterwards])) == set(of_the_stop)
+    assert not any(steps_of_stops(records, {2: at(600)}, of_the_stop)), "no restore explains so long an outage"
