@@ -138,13 +138,15 @@ def _rightly_asks_for_a_launch(sim: Sim) -> bool:
     """Return whether an agent alerts about a kept volume, and a zone truly has more of those than instances.
 
     A group launches into any of its emptiest zones. If its size is no multiple of their number, or it was unbalanced,
-    that may not be the volume's. No agent can launch an instance, or move a volume to another zone.
+    that may not be the volume's. No agent can launch an instance, or move a volume to another zone. Nor can it take
+    a second volume, if it has taken a copy that an operator had offered.
     """
     if not isinstance(sim, KeptSim) or Reason.VOLUME_MISSING not in map(alert_of, sim.agents.values()):
         return False
-    in_use = (each for each in ledger(sim, sim.objects) if each.is_in_use(max(sim.records)))
-    volumes = Counter(sim.machine_of[each.volume].zone for each in in_use if each.volume in sim.machine_of)
-    instances = Counter(each.zone for each in sim.machines.values() if each.exists and each.group is not None)
+    in_use = {each.volume for each in ledger(sim, sim.objects) if each.is_in_use(max(sim.records))}
+    volumes = Counter(sim.machine_of[volume].zone for volume in in_use if volume in sim.machine_of)
+    in_the_group = (each for each in sim.machines.values() if each.exists and each.group is not None)
+    instances = Counter(each.zone for each in in_the_group if each.volume not in set(sim.provided) - in_use)
     return bool(volumes - instances)
 
 
