@@ -8,7 +8,7 @@ from agent.cli.doctor import healing, hooks
 from agent.cli.shared.finding import Level
 from agent.model.aws.healing import findings
 from agent.model.aws.prerequisites import Prerequisites
-from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason
 from agent.telemetry import descriptions
 from tests.kit.examples.prerequisites import GROUP, LAUNCHING, TERMINATING, WELL, with_group
 
@@ -17,7 +17,7 @@ BARE = with_group(hooks=())
 
 def warnings(seen: Prerequisites, remembered: Prerequisites | None = None) -> list[str]:
     """Return what doctor says about hooks, beside an agent that has seen `remembered`, or beside none."""
-    status = {} if remembered is None else {"hazards": descriptions.hazards(NOT_ASKED, remembered)}
+    status = {} if remembered is None else {"hazards": descriptions.hazards(remembered)}
     about_hooks = [each for each in healing.check(seen, status) if each.check == "lifecycle-hooks"]
     assert all(each.level is Level.WARNING for each in about_hooks)
     return [each.found for each in about_hooks]
