@@ -1,5 +1,6 @@
 """How the emulated AWS writes a response to a connection."""
 
+from contextlib import suppress
 from typing import Any
 
 from moto.moto_server.werkzeug_app import MotoRequestHandler
@@ -19,3 +20,9 @@ class RequestHandler(MotoRequestHandler):
         if "Expect" not in self.headers:
             self.wfile = self.connection.makefile("wb")
         super().run_wsgi()
+
+    def finish(self) -> None:
+        """Drop the buffered response if the client has left, as it does when a call hangs."""
+        with suppress(ConnectionError):
+            self.wfile.close()
+        super().finish()
