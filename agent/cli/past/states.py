@@ -105,7 +105,7 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> N
 
     # 2. No replay can start from that snapshot. It stands in for the time only if no chunk lies between them. Otherwise
     # return the point: a replay from an older snapshot may still reach it, and a failed replay says why it cannot.
-    if not has_no_chunk_between(clients.chunks, before.generation, before.taken_at, selector.time):
+    if not has_no_chunk_between(clients.chunks, before.generation, _has_writes_until(clients, before), selector.time):
         return selector
 
     # 3. The snapshot stands in. The bucket may still show writes from before that time which the snapshot lacks.
@@ -116,6 +116,12 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> N
     _warn(*(clock.text for clock in wrong_clocks), *elsewhere)
     left_out = (clock.text for clock in wrong_clocks if clock.leaves_writes_out)
     return NamedSnapshot(str(before), lacks=(*left_out, *elsewhere))
+
+
+def _has_writes_until(clients: Wiring, name: SnapshotName) -> datetime:
+    """Return the time of the snapshot's data. A replay that has ended early has the name of when it was made."""
+    replays = (manifest.replayed for manifest in valid_manifests(clients.bucket.manifest, [name]))
+    return next((replay.at for replay in replays if replay is not None and replay.stopped), name.taken_at)
 
 
 def _writes_elsewhere(clients: Wiring, name: SnapshotName, until: datetime) -> tuple[str, ...]:

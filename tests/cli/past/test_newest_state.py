@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -129,6 +130,7 @@ def lose_a_chunk(keys, archive):
 
 def store_a_replay_that_ended_early(keys, archive):
     lose_a_chunk(keys, archive)
+    time.sleep(1)  # a snapshot's name has whole seconds, and this one must be later than every chunk
     assert archive.replay(archive.end).replayed.stopped
 
 
